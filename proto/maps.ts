@@ -1,24 +1,4 @@
-/** Helpers for Map and Set: entries that are created on first use, detection of changes, and size limits. */
-
-interface Entries<Key, Value> {
-  get(key: Key): Value | undefined;
-  set(key: Key, value: Value): unknown;
-}
-
-export function getOrInsert<Key, Value>(map: Entries<Key, Value>, key: Key, make: () => Value): Value {
-  const known = map.get(key);
-  if (known !== undefined) return known;
-  const made = make();
-  map.set(key, made);
-  return made;
-}
-
-/** Groups the items by their keys, and keeps their order. */
-export function grouped<Key, Item>(items: Iterable<Item>, keyOf: (item: Item) => Key): Map<Key, Item[]> {
-  const groups = new Map<Key, Item[]>();
-  for (const item of items) getOrInsert(groups, keyOf(item), () => []).push(item);
-  return groups;
-}
+/** Helpers for Map and Set: cached results, detection of changes, and size limits. */
 
 /** Computes the result once for each object, which must never change. */
 export function memoized<Key extends object, Value>(compute: (key: Key) => Value): (key: Key) => Value {

@@ -2,7 +2,6 @@
  * Finds out whether the daemon would accept every step of a plan, before the first one runs. The daemon
  * answers with the code that makes the changes, so the checks here cover only what depends on other steps.
  */
-import { getOrInsert } from '../../proto/maps.ts';
 import { isEnforcing } from '../../proto/policy/compile.ts';
 import { OverlaydError } from '../platform/base/errors.ts';
 import { listed } from '../platform/base/findings/limits.ts';
@@ -198,7 +197,7 @@ class Checker {
       wanted?.ports.filter((port) => opened.has(port) && !this.#freedPorts.has(keyOfPort(port))) ?? [];
 
     const byLine = new Map<number, ServicePort[]>();
-    for (const port of ports) getOrInsert(byLine, port.line, () => []).push(port);
+    for (const port of ports) byLine.getOrInsertComputed(port.line, () => []).push(port);
 
     for (const [line, inLine] of byLine)
       for (const { service: name, ports: some } of portBatches(inLine))

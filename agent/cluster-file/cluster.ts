@@ -1,5 +1,4 @@
 /** Reads from the daemon all that a cluster's file can describe. */
-import { getOrInsert } from '../../proto/maps.ts';
 import type { RuleEntry } from '../../proto/policy/stored-rules.ts';
 import type { ApiClient } from '../platform/api/client.ts';
 import { OverlaydError } from '../platform/base/errors.ts';
@@ -40,7 +39,7 @@ export async function readCluster(api: Api): Promise<Cluster> {
   const definitions = await api.ask(definitionsApi.list).catch(explainOlderDaemon);
   const ports = new Map<string, ServicePort[]>();
   for (const { network, ...port } of await api.ask(portsApi.published))
-    getOrInsert(ports, network, () => []).push(port);
+    ports.getOrInsertComputed(network, () => []).push(port);
 
   const networks: ClusterNetwork[] = [];
   for (const settings of definitions) {

@@ -1,6 +1,5 @@
 /** Writes the cluster's file for `overlayd export`. */
 import { Document, visit } from 'yaml';
-import { getOrInsert } from '../../proto/maps.ts';
 import { withoutLabels } from '../../proto/networks/change-times.ts';
 import { firstAddress } from '../../proto/prefix.ts';
 import { RESERVED_GATEWAY_LABEL, isGatewayReserved } from '../overlay/networks/host-gateway.ts';
@@ -110,7 +109,8 @@ function additionsOf({ settings, ports, entries }: ClusterNetwork): Mapping {
   });
 
   const publish = new Map<string, string[]>();
-  for (const { name, mapping } of portMappings(ports)) getOrInsert(publish, name, () => []).push(mapping);
+  for (const { name, mapping } of portMappings(ports))
+    publish.getOrInsertComputed(name, () => []).push(mapping);
 
   return filled({
     options: isConfigured ? undefined : new Map(options),

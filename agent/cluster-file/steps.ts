@@ -7,7 +7,6 @@ import { valueLevel } from '../../proto/networks/options.ts';
 import type { PolicyMode } from '../../proto/policy/declared.ts';
 import { revisionOf } from '../../proto/policy/rule-set-record.ts';
 import type { RuleEntry } from '../../proto/policy/stored-rules.ts';
-import { getOrInsert } from '../../proto/maps.ts';
 import { NETWORK_OPTIONS, UPDATABLE_KEYS, optionOf, updateValueOf } from '../overlay/networks/options.ts';
 import type { NetworkUpdate, OptionKey } from '../overlay/networks/options.ts';
 import { COMMAND_PORTS_MAX } from '../overlay/ports/api.ts';
@@ -180,7 +179,7 @@ function portRequests(kind: 'publish' | 'unpublish', all: readonly ServicePort[]
 export function portBatches(all: readonly ServicePort[]): PortBatch[] {
   const byService = new Map<string, ServicePorts>();
   for (const { name, protocol, hostPort, port } of all)
-    getOrInsert(byService, name, () => []).push({ protocol, hostPort, port });
+    byService.getOrInsertComputed(name, () => []).push({ protocol, hostPort, port });
 
   const batches: PortBatch[] = [];
   for (const [service, ports] of byService)

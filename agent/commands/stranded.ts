@@ -1,5 +1,4 @@
 /** Describes the ports and stopped containers that the removal of a network strands, and what to do. */
-import { getOrInsert } from '../../proto/maps.ts';
 import { OverlaydError } from '../platform/base/errors.ts';
 import { listed, listedHosts } from '../platform/base/findings/limits.ts';
 import { printable } from '../platform/cli/output.ts';
@@ -37,7 +36,7 @@ function portWarnings(name: string, ports: Stranded['ports']): string[] {
   const ranges = joinedPorts(ports.map((each) => ({ ...each, count: 1 })));
   for (const { service, hostPort, port, protocol, count } of ranges) {
     const text = `${formatSpan(hostPort, count)}:${formatSpan(port, count)}/${protocol}`;
-    getOrInsert(byService, service, () => []).push(text);
+    byService.getOrInsertComputed(service, () => []).push(text);
   }
 
   return Array.from(byService, ([service, texts]) => {

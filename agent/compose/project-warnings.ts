@@ -1,5 +1,4 @@
 /** Warns of the settings in a project that do not work across hosts. They follow from the files alone. */
-import { getOrInsert } from '../../proto/maps.ts';
 import { listed, listedHosts } from '../platform/base/findings/limits.ts';
 import type { ProjectNetwork } from './networks.ts';
 import type { PlacedService } from './placement.ts';
@@ -49,7 +48,7 @@ function bindMountWarnings(services: readonly PlacedService[]): string[] {
   for (const service of services) {
     for (const { type, source, read_only: isReadOnly } of service.definition.volumes) {
       if (type !== 'bind' || source === undefined || SYSTEM_PATH.test(source)) continue;
-      getOrInsert(usersByPath, source, () => new Set<PlacedService>()).add(service);
+      usersByPath.getOrInsertComputed(source, () => new Set<PlacedService>()).add(service);
       if (isReadOnly !== true) written.add(source);
     }
   }

@@ -6,7 +6,6 @@ import { NO_ALLOCATION } from '../../proto/ipam/allocation.ts';
 import type { Allocation, AllocationRecord, CensusMark, Transfer } from '../../proto/ipam/allocation.ts';
 import { merge, parseBlock, subtract, total } from '../../proto/ipam/block.ts';
 import { allocationKey, decodeAllocationRecord, encodeAllocationRecord } from '../../proto/ipam/records.ts';
-import { getOrInsert } from '../../proto/maps.ts';
 import { addressText } from '../../proto/prefix.ts';
 import { TABLE } from '../../proto/state/interface.ts';
 import type { StateNode } from '../../proto/state/interface.ts';
@@ -113,7 +112,7 @@ export class Pool {
   }
 
   #allocationOf(member: Member): Allocation {
-    return getOrInsert(this.#allocations, member, () => ({ ...NO_ALLOCATION, rev: 1 }));
+    return this.#allocations.getOrInsertComputed(member, () => ({ ...NO_ALLOCATION, rev: 1 }));
   }
 
   #change(member: Member, change: Partial<Allocation>): void {

@@ -12,7 +12,6 @@
  * checkpoint.
  */
 import { ByteReader, ByteWriter, WireError, encodeText, fromHex, toHex } from '../bytes.ts';
-import { getOrInsert } from '../maps.ts';
 import { SIGNATURE_BYTES } from '../signing.ts';
 import type { Signer, Verifier } from '../signing.ts';
 import { readGrant, writeGrant } from '../state/grant.ts';
@@ -65,7 +64,7 @@ const encodings = new WeakMap<Checkpoint, string>();
 
 /** The encoding in hex. It is cached, because every write of the membership needs it. */
 export const checkpointHex = (checkpoint: Checkpoint): string =>
-  getOrInsert(encodings, checkpoint, () => toHex(encodeCheckpoint(checkpoint)));
+  encodings.getOrInsertComputed(checkpoint, () => toHex(encodeCheckpoint(checkpoint)));
 
 function encodeCheckpoint(checkpoint: Checkpoint): Uint8Array {
   const out = new ByteWriter().bytes(encodeContent(checkpoint)).varint(checkpoint.votes.size);

@@ -16,7 +16,6 @@
  * The two keys let a vote stay visible while its voter already votes for the following checkpoint.
  */
 import { fromHex, toHex } from '../bytes.ts';
-import { getOrInsert } from '../maps.ts';
 import { KEY_BYTES, SIGNATURE_BYTES } from '../signing.ts';
 import { TABLE } from '../state/interface.ts';
 import { excludes, revocationKey } from '../state/trust/revocation.ts';
@@ -202,7 +201,7 @@ export class Checkpoints {
     for (const { owner, key, value } of [...state.hiddenRecords(0, table), ...state.records(0, table)]) {
       const keyHex = toHex(key.subarray(0, KEY_BYTES));
       if (key[KEY_BYTES] !== number % 2 || !members.has(keyHex)) continue;
-      const { vote } = getOrInsert(this.#opened, value, () => ({ vote: this.#open(keyHex, value) }));
+      const { vote } = this.#opened.getOrInsertComputed(value, () => ({ vote: this.#open(keyHex, value) }));
       if (vote?.hash !== hash) continue;
       // Only the signature of the log covers "applied".
       const isApplied =

@@ -3,7 +3,6 @@
  * hashes.
  */
 import { encodeText, toHex } from '../bytes.ts';
-import { getOrInsert } from '../maps.ts';
 import { networksText } from '../state/grant.ts';
 import { canonicalHex, excludes } from '../state/trust/revocation.ts';
 import type { Revocation } from '../state/trust/revocation.ts';
@@ -72,7 +71,7 @@ export class ClusterView {
       ...admissions.values(),
     ])
       if (admission.invitationId !== undefined)
-        getOrInsert(this.#uses, admission.invitationId, () => []).push(admission);
+        this.#uses.getOrInsertComputed(admission.invitationId, () => []).push(admission);
   }
 
   isRevoked(keyHex: string): boolean {

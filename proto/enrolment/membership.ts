@@ -14,7 +14,6 @@
  * A key has the name of its latest admission. If two keys have the same name, the lower stamp wins, then the
  * lower key.
  */
-import { getOrInsert } from '../maps.ts';
 import { NO_NETWORKS, isLaterGrant } from '../state/grant.ts';
 import type { Grant } from '../state/grant.ts';
 import { canonicalHex, excludes, slotOf } from '../state/trust/revocation.ts';
@@ -81,7 +80,8 @@ export function membershipOf(
   const firsts: readonly Claim[] = checkpoint === undefined ? [founding] : roots;
   const starts = firsts.flatMap(({ keyHex, grant }) => (grant === undefined ? keyHex : []));
   const bySigner = new Map<string, Admission[]>();
-  for (const admission of admissions) getOrInsert(bySigner, admission.byKeyHex, () => []).push(admission);
+  for (const admission of admissions)
+    bySigner.getOrInsertComputed(admission.byKeyHex, () => []).push(admission);
 
   const ever = follow(bySigner, starts, new Set());
   // A revocation from the time before the cluster was closed may have a signer that was never admitted.
@@ -167,7 +167,7 @@ export function invitedBy(
   const invited = new Map<string, string[]>();
   for (const { keyHex, inviterKeyHex, byKeyHex, flags } of origins.values())
     for (const by of flags & ADMISSION_FLAG.repeated ? [inviterKeyHex] : [inviterKeyHex, byKeyHex])
-      getOrInsert(invited, by, () => []).push(keyHex);
+      invited.getOrInsertComputed(by, () => []).push(keyHex);
   const found = new Set([inviter]);
   for (const by of found) {
     for (const keyHex of invited.get(by) ?? []) if (keyHex !== spared) found.add(keyHex);

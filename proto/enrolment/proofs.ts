@@ -9,7 +9,7 @@
  * first wrong one ends the stream, and few diallers are asked in a second.
  */
 import { WireError, fromHex } from '../bytes.ts';
-import { getOrInsert, setNewest } from '../maps.ts';
+import { setNewest } from '../maps.ts';
 import { openRevocation } from '../state/trust/revocation.ts';
 import { TokenBucket } from '../token-bucket.ts';
 import { openAdmission } from './admission.ts';
@@ -94,7 +94,7 @@ export class Proofs {
     const { ledger, view } = this.#roster;
     const bySigner = new Map<string, { readonly keyHex: string; readonly verify: () => unknown }[]>();
     const add = ({ byKeyHex, keyHex }: { byKeyHex: string; keyHex: string }, verify: () => unknown): void =>
-      void getOrInsert(bySigner, byKeyHex, () => []).push({ keyHex, verify });
+      void bySigner.getOrInsertComputed(byKeyHex, () => []).push({ keyHex, verify });
     for (const each of admissions)
       if ((isFresh(ledger, each) || ledger.admissions.has(each.hex)) && !view.isRevoked(each.keyHex))
         add(each, () => openAdmission(fromHex(each.hex), verifier));

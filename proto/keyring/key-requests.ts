@@ -4,7 +4,7 @@
  */
 import { backoffMs } from '../backoff.ts';
 import type { Rng } from '../env.ts';
-import { getOrInsert, memoized } from '../maps.ts';
+import { memoized } from '../maps.ts';
 import { below } from '../rng.ts';
 import type { KeyHolder } from './recent-primaries.ts';
 
@@ -26,7 +26,8 @@ const ASKERS_PER_HOLDER = 12;
 /** The names of the holders, by fingerprint. */
 const holdersAmong = memoized((live: readonly KeyHolder[]) => {
   const holders = new Map<string, string[]>();
-  for (const { name, keys } of live) for (const key of keys) getOrInsert(holders, key, () => []).push(name);
+  for (const { name, keys } of live)
+    for (const key of keys) holders.getOrInsertComputed(key, () => []).push(name);
   return holders;
 });
 
@@ -52,7 +53,10 @@ export class KeyRequests {
     // This host may delete a key before the others do. It must not ask for that key again.
     for (const key of held) this.#requests.set(key, { nextMs: Infinity, tries: 0 });
     for (const [fingerprint, names] of holders) {
-      const request = getOrInsert(this.#requests, fingerprint, (): Request => ({ nextMs: 0, tries: 0 }));
+      const request = this.#requests.getOrInsertComputed(fingerprint, (): Request => ({
+        nextMs: 0,
+        tries: 0,
+      }));
       if (now < request.nextMs) continue;
       const share = (ASKERS_PER_HOLDER * names.length) / live.length / slowdown;
       if (share < 1 && request.tries === 0 && this.#rng.float() > share) {

@@ -1,6 +1,5 @@
 import type { Rng } from '../env.ts';
 import { WireError } from '../bytes.ts';
-import { getOrInsert } from '../maps.ts';
 import { KeyPlan } from './key-plan.ts';
 import type { KeyOrigin, Keyring } from '../memberlist/keyring.ts';
 import { decodeOperation } from './operation.ts';
@@ -295,7 +294,7 @@ export class Rotation {
 
   /** Decodes each value once. Values never change. */
   #read(value: Uint8Array): KeyOperation | undefined {
-    return getOrInsert(this.#operations, value, () => ({ operation: readOperation(value) })).operation;
+    return this.#operations.getOrInsertComputed(value, () => ({ operation: readOperation(value) })).operation;
   }
 
   #isCredible(
@@ -433,7 +432,8 @@ function readOperation(value: Uint8Array): KeyOperation | undefined {
  */
 function latestOfEach(operations: readonly Ordered[], self: string): Ordered[] {
   const byOwner = new Map<string, Ordered[]>();
-  for (const operation of operations) getOrInsert(byOwner, operation.record.owner, () => []).push(operation);
+  for (const operation of operations)
+    byOwner.getOrInsertComputed(operation.record.owner, () => []).push(operation);
   return [...byOwner].flatMap(([owner, ofOwner]) => {
     if (owner === self || ofOwner.length <= OPERATIONS_OF_HOST_MAX) return ofOwner;
     const latest = ofOwner.sort(

@@ -8,7 +8,7 @@
  */
 import { fromHex, toHex } from '../bytes.ts';
 import { DelayedClock } from '../delayed-clock.ts';
-import { getOrInsert, memoized } from '../maps.ts';
+import { memoized } from '../maps.ts';
 import { TABLE } from '../state/interface.ts';
 import { decodeInterest, vniOfKeyHex } from '../state/values/interest.ts';
 import { REVISION_MAX, decodeNetwork, encodeNetwork, isMade } from '../state/values/network.ts';
@@ -276,7 +276,7 @@ export class NetworkKeeper {
   unannounced(): { changed: { own: MadeNetwork; announced?: MadeNetwork }[]; removed: MadeNetwork[] } {
     const versions = new Map<string, MadeNetwork[]>();
     for (const { key, value } of this.#definitions.received())
-      getOrInsert(versions, key, () => []).push(value);
+      versions.getOrInsertComputed(key, () => []).push(value);
     const settingsOf = ({ made, ...rest }: MadeNetwork): string =>
       toHex(encodeNetwork({ ...rest, made: { ...made, revision: 0, labels: withoutTimes(made.labels) } }));
     const aliases = new Set(this.#all().flatMap((network) => network.aliases));

@@ -8,7 +8,6 @@
  * record that it would lose in a restart. Workers store the records, but announce none.
  */
 import { WireError, fromHex, toHex } from '../bytes.ts';
-import { getOrInsert } from '../maps.ts';
 import type { Claim, StateNode } from '../state/interface.ts';
 import { RepublishPlanner } from './republish-planner.ts';
 
@@ -131,7 +130,9 @@ export class SharedRecords<V> {
   }
 
   #decode(key: Uint8Array, value: Uint8Array): readonly [string, V] | undefined {
-    return getOrInsert(this.#decoded, value, () => unlessMalformed(() => this.#type.decode(key, value)));
+    return this.#decoded.getOrInsertComputed(value, () =>
+      unlessMalformed(() => this.#type.decode(key, value)),
+    );
   }
 }
 

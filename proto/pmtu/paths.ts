@@ -1,6 +1,5 @@
 import type { Address, Rng } from '../env.ts';
 import { Counters } from '../counters.ts';
-import { getOrInsert } from '../maps.ts';
 import { isSameAddress } from '../swim/peer.ts';
 import { TokenBucket } from '../token-bucket.ts';
 import type { Timer } from '../swim/timer-heap.ts';
@@ -131,7 +130,7 @@ export class Paths {
       reported: { mtu: peer.linkBytes, proven: undefined },
     };
     this.#paths.set(name, path);
-    getOrInsert(this.#byIp, peer.addr.ip, () => new Set()).add(path);
+    this.#byIp.getOrInsertComputed(peer.addr.ip, () => new Set()).add(path);
     this.#changed.add(name);
     this.#settle(path);
   }

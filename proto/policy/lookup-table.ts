@@ -4,7 +4,6 @@
  * A program may use an address long after its TTL, so a lookup lasts an hour longer, and for as long as a
  * connection uses the address. Removing it would end that connection.
  */
-import { getOrInsert } from '../maps.ts';
 import { isWildcard, matchesName, scopeOf } from './dns-rules.ts';
 
 /** The most lookups of one container. A lookup counts once for each set that has it. */
@@ -94,7 +93,7 @@ export class LookupTable {
     if (before !== undefined) this.#delete(before);
     entry.untilMs = Math.max(entry.untilMs, untilMs);
     this.#entries.set(`${name} ${ip}`, entry);
-    getOrInsert(this.#names, ip, () => new Set<string>()).add(name);
+    this.#names.getOrInsertComputed(ip, () => new Set<string>()).add(name);
     this.#size += weightOf(entry);
   }
 

@@ -1,7 +1,6 @@
 /**
  * Matches addresses and ports against rules as the packet core does, for the few judgements outside the core.
  */
-import { getOrInsert } from '../maps.ts';
 import { hasHostBits, parseIp, parsePrefixOrIp, widthOf } from '../prefix.ts';
 import type { PolicyRule, SetMember } from './rows.ts';
 
@@ -48,7 +47,7 @@ export class PrefixSet {
     });
     for (const { prefix, isException } of parsed.sort((a, b) => b.prefix.length - a.prefix.length)) {
       const bits = BigInt(widthOf(prefix.family) - prefix.length);
-      const level = getOrInsert(this.#levels[prefix.family], bits, () => new Map<bigint, boolean>());
+      const level = this.#levels[prefix.family].getOrInsertComputed(bits, () => new Map<bigint, boolean>());
       level.set(prefix.first >> bits, isException !== true && level.get(prefix.first >> bits) !== false);
     }
   }

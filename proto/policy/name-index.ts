@@ -6,7 +6,6 @@
  * change costs time in proportion to the addresses that it affects.
  */
 import { WireError } from '../bytes.ts';
-import { getOrInsert } from '../maps.ts';
 import { TABLE } from '../state/interface.ts';
 import type { StateChange, StateNode } from '../state/interface.ts';
 import { macKeyHex, macOfKeyHex } from '../state/values/mac.ts';
@@ -82,7 +81,7 @@ export class NameIndex {
       this.#onChange(vni, key);
     }
     for (const key of after?.keys ?? []) {
-      const holders = getOrInsert(network.byKey, key, () => new Map<string, Holder>());
+      const holders = network.byKey.getOrInsertComputed(key, () => new Map<string, Holder>());
       const isChanged = holders.get(ip)?.host !== after!.host;
       holders.set(ip, after!);
       if (isChanged) this.#onChange(vni, key);

@@ -3,7 +3,7 @@
  * whole set, and a removal is an empty set.
  */
 import { toHex } from '../bytes.ts';
-import { getOrInsert, memoized } from '../maps.ts';
+import { memoized } from '../maps.ts';
 import { GONE_KEEP_MS } from '../networks/registry.ts';
 import { unlessMalformed } from '../networks/shared-records.ts';
 import type { Announcement } from '../networks/shared-records.ts';
@@ -103,7 +103,7 @@ export class RuleStore extends StampedStore<RuleSet, KnownSet, AuthoredPart> {
 
   protected valuesIn(received: readonly Announcement<Part>[]): [string, KnownSet][] {
     const byDigest = new Map<bigint, Part[]>();
-    for (const { value } of received) getOrInsert(byDigest, value.digest, () => []).push(value);
+    for (const { value } of received) byDigest.getOrInsertComputed(value.digest, () => []).push(value);
     const announced = new Map<bigint, KnownSet>();
     for (const [digest, parts] of byDigest) {
       const set = this.#announced.get(digest) ?? knownOfParts(parts);

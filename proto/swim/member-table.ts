@@ -1,6 +1,5 @@
 import { ChangeLog } from '../change-log.ts';
 import type { Address, Rng } from '../env.ts';
-import { getOrInsert } from '../maps.ts';
 import { below } from '../rng.ts';
 import type { Member, MemberState } from './interface.ts';
 import { addressKey, isUp } from './peer.ts';
@@ -183,7 +182,7 @@ export class MemberTable {
 
   #index(peer: OwnPeer): void {
     this.#byAddress.set(addressKey(peer.addr), peer);
-    getOrInsert(this.#byIp, peer.addr.ip, () => new Set()).add(peer);
+    this.#byIp.getOrInsertComputed(peer.addr.ip, () => new Set()).add(peer);
   }
 
   #unindex(peer: OwnPeer): void {

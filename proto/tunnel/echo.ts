@@ -2,7 +2,7 @@ import { viewOf } from '../bytes.ts';
 import type { Address, Rng } from '../env.ts';
 import { Counters } from '../counters.ts';
 import type { Lag } from '../lag.ts';
-import { dropOldest, getOrInsert } from '../maps.ts';
+import { dropOldest } from '../maps.ts';
 import { TokenBucket } from '../token-bucket.ts';
 import { isSameAddress } from '../swim/peer.ts';
 import { TimerHeap } from '../swim/timer-heap.ts';
@@ -207,7 +207,7 @@ export class DataPathEcho {
     this.#remove(name);
     const watched = this.#newcomer(now, name, peer);
     this.#watched.set(name, watched);
-    getOrInsert(this.#byIp, peer.addr.ip, () => new Set()).add(watched);
+    this.#byIp.getOrInsertComputed(peer.addr.ip, () => new Set()).add(watched);
     this.#schedule(watched, watched.nextMs);
   }
 

@@ -1,5 +1,4 @@
 import type { Address } from '../env.ts';
-import { getOrInsert } from '../maps.ts';
 import { TokenBucket } from '../token-bucket.ts';
 
 /**
@@ -85,7 +84,7 @@ export class FloodGate {
   }
 
   #shareOf(ip: string): Share {
-    return getOrInsert(this.#shares, ip, () => ({
+    return this.#shares.getOrInsertComputed(ip, () => ({
       answers: new TokenBucket(ANSWERS_PER_SECOND_AND_ADDRESS, ANSWERS_AT_ONCE_AND_ADDRESS),
       cookies: new TokenBucket(COOKIES_PER_SECOND_AND_ADDRESS, COOKIES_PER_SECOND_AND_ADDRESS),
     }));

@@ -1,6 +1,5 @@
 import { Counters } from '../counters.ts';
 import type { Address } from '../env.ts';
-import { getOrInsert } from '../maps.ts';
 import { isStandIn } from '../stand-in.ts';
 import { isSameAddress } from '../swim/peer.ts';
 import { TimerHeap } from '../swim/timer-heap.ts';
@@ -165,7 +164,7 @@ export class Tunnels {
     this.removePeer(name);
     const peer = new PeerTunnel(this.#context, name, wanted);
     this.#peers.set(name, peer);
-    getOrInsert(this.#byStatic, keyName, () => new Set()).add(peer);
+    this.#byStatic.getOrInsertComputed(keyName, () => new Set()).add(peer);
     this.#enter(peer);
     peer.start(now);
     return true;
@@ -422,7 +421,7 @@ export class Tunnels {
   }
 
   #enter(peer: PeerTunnel): void {
-    getOrInsert(this.#byIp, peer.addr.ip, () => new Set()).add(peer);
+    this.#byIp.getOrInsertComputed(peer.addr.ip, () => new Set()).add(peer);
     if (isStandIn(peer.addr.ip)) this.#standIns.add(peer);
   }
 

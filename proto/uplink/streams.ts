@@ -6,7 +6,6 @@
  */
 import type { Counters } from '../counters.ts';
 import type { Address } from '../env.ts';
-import { getOrInsert } from '../maps.ts';
 import type { StreamAction, SwimNode } from '../swim/interface.ts';
 import { addressKey, isSameAddress } from '../swim/peer.ts';
 import { NO_BYTES } from '../tunnel/crypto.ts';
@@ -119,7 +118,7 @@ export class CarriedStreams {
   }
 
   #add(opened: Omit<Stream, 'hasEnded' | 'hasPeerEnded'>): Stream | undefined {
-    const streams = getOrInsert(this.#byLink, opened.link, () => new Map<string, Stream>());
+    const streams = this.#byLink.getOrInsertComputed(opened.link, () => new Map<string, Stream>());
     if (streams.size >= STREAMS_PER_LINK_MAX) {
       this.#counters.drop('uplink-streams');
       return undefined;

@@ -12,7 +12,6 @@
  * A MAC is never probed for an address that another MAC claims, because its reply would move the address back
  * and forth. An address that is assigned to an endpoint is not checked at all. No probe leaves this host.
  */
-import { getOrInsert } from '../maps.ts';
 import { ENDPOINT_IPS_MAX } from '../state/values/endpoint.ts';
 
 export interface LocalAddress {
@@ -73,7 +72,7 @@ export class AddressChecks {
   /** Starts the check of an address, or starts it again. */
   add(address: LocalAddress): void {
     this.delete(address);
-    const checks = getOrInsert(this.#byMac, keyOf(address), () => new Map<string, Check>());
+    const checks = this.#byMac.getOrInsertComputed(keyOf(address), () => new Map<string, Check>());
     if (checks.size >= CHECKS_PER_MAC) {
       const former = [...checks.values()].find((check) => this.#stateOf(check.address) !== 'own');
       if (former !== undefined) this.delete(former.address);

@@ -16,7 +16,6 @@
  */
 import { bytesToIp, ipToBytes } from '../address.ts';
 import { encodeText } from '../bytes.ts';
-import { getOrInsert } from '../maps.ts';
 import type { Claim, StateChange, StateNode } from '../state/interface.ts';
 import { TABLE } from '../state/interface.ts';
 import { limitAliases } from '../state/values/aliases.ts';
@@ -188,7 +187,7 @@ export class EndpointAnnouncer {
       ...(role && { role }),
       digest,
     };
-    getOrInsert(this.#declared, vni, () => new Map<number, AnnouncedEndpoint>()).set(mac, declared);
+    this.#declared.getOrInsertComputed(vni, () => new Map<number, AnnouncedEndpoint>()).set(mac, declared);
     this.#announceNow(now, vni, mac, declared);
   }
 
@@ -513,7 +512,7 @@ export class EndpointAnnouncer {
       this.#onCut?.('record', { vni, mac, name: local.name });
       return false;
     }
-    const locals = getOrInsert(this.#locals, vni, () => new Map<number, Local>());
+    const locals = this.#locals.getOrInsertComputed(vni, () => new Map<number, Local>());
     this.#addresses.replace(vni, mac, locals.get(mac)?.ips ?? [], local.ips);
     locals.set(mac, local);
     this.#isChanged = true;

@@ -10,7 +10,7 @@
  * Only remote endpoints get rows. The view reads no clock and writes no state.
  */
 import type { Address } from '../env.ts';
-import { getOrInsert, toggle, update } from '../maps.ts';
+import { toggle, update } from '../maps.ts';
 import { isStandIn } from '../stand-in.ts';
 import type { Claim, StateChange, StateNode } from '../state/interface.ts';
 import { TABLE } from '../state/interface.ts';
@@ -564,7 +564,7 @@ export class ForwardingView {
 
   /** An interest record also counts its host's endpoints, so most of its changes are no change of peers. */
   #refreshInterestKey({ keyHex, owners }: StateChange): void {
-    const known = getOrInsert(this.#heldByInterestKey, keyHex, () => new Map<string, boolean>());
+    const known = this.#heldByInterestKey.getOrInsertComputed(keyHex, () => new Map<string, boolean>());
     const claims = this.#source.claims(0, TABLE.interest, keyHex, owners);
     const current = new Map(claims.map(({ owner, held }) => [owner, held]));
 
@@ -586,7 +586,7 @@ export class ForwardingView {
   #refreshInterest(vni: number, owners?: ReadonlySet<string>): boolean {
     const table = this.#networks.get(vni)!;
     const hostsIn = (byVni: Map<number, Set<string>>): Set<string> =>
-      getOrInsert(byVni, vni, () => new Set());
+      byVni.getOrInsertComputed(vni, () => new Set());
     const attached = hostsIn(this.#interested);
     const readers = hostsIn(this.#readers);
     const foreign = hostsIn(this.#foreign);

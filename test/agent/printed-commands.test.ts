@@ -5,7 +5,6 @@ import { fileURLToPath } from 'node:url';
 import { join, relative } from 'node:path';
 import tap from 'tap';
 import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
-import { getOrInsert } from '../../proto/maps.ts';
 import { Audit } from '../printed/audit.ts';
 import { DOCKER_FLAGS } from '../printed/readers.ts';
 
@@ -101,7 +100,7 @@ const creation = dockerHelp(['network', 'create']);
 void tap.test('Docker has the printed flags', { skip: creation === '' && 'needs docker' }, async (t) => {
   const helps = new Map([['network create', creation]]);
   const has = (command: string, flag: string): boolean =>
-    new RegExp(`${flag}\\s`).test(getOrInsert(helps, command, () => dockerHelp(command.split(' '))));
+    new RegExp(`${flag}\\s`).test(helps.getOrInsertComputed(command, () => dockerHelp(command.split(' '))));
   const faults = audit.dockerCommands.flatMap(({ where, words }) => {
     const command = words.slice(0, DOCKER_GROUP.test(words[0] ?? '') ? 2 : 1).join(' ');
     // The words after the image or the container belong to another program.

@@ -6,7 +6,6 @@ import { fromHex, toHex } from '../../proto/bytes.ts';
 import { decodeAdmission } from '../../proto/enrolment/admission.ts';
 import { checkpointHex, newCheckpoint, signVote } from '../../proto/enrolment/checkpoint.ts';
 import { encodeMessage } from '../../proto/enrolment/messages.ts';
-import { getOrInsert } from '../../proto/maps.ts';
 import { cheapIdentity } from '../sim/cheap-identity.ts';
 import type { Identity } from '../sim/cheap-identity.ts';
 import { ClosedCluster } from '../sim/closed-cluster.ts';
@@ -95,7 +94,7 @@ function recording(sender: Name, conversations: Map<string, Conversation>): Iden
   const identity = cheapIdentity(sender);
   const encrypt: Identity['crypto']['encrypt'] = (key, nonce, aad, plain) => {
     if (aad.length === 0)
-      getOrInsert(conversations, toHex(key), () => ({ sender, messages: [] })).messages.push(plain);
+      conversations.getOrInsertComputed(toHex(key), () => ({ sender, messages: [] })).messages.push(plain);
     return identity.crypto.encrypt(key, nonce, aad, plain);
   };
   return { ...identity, crypto: { ...identity.crypto, encrypt } };

@@ -7,7 +7,6 @@
  */
 import { existsSync, mkdirSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
-import { getOrInsert } from '../../proto/maps.ts';
 
 /** A file with its stored content, or a directory with its stored names. */
 interface Inode {
@@ -29,7 +28,7 @@ export class Disk {
   }
 
   noteLink(from: string, to: string): void {
-    this.#inodes.set(to, getOrInsert(this.#inodes, from, newFile));
+    this.#inodes.set(to, this.#inodes.getOrInsertComputed(from, newFile));
     this.onChange();
   }
 
@@ -47,7 +46,7 @@ export class Disk {
     if (!`${path}/`.startsWith(`${this.#root}/`)) return;
 
     if (isDirectory) this.#storeNames(path);
-    else getOrInsert(this.#inodes, path, newFile).stored = readFileSync(path);
+    else this.#inodes.getOrInsertComputed(path, newFile).stored = readFileSync(path);
     this.onChange();
   }
 
@@ -82,10 +81,10 @@ export class Disk {
     const names = new Map<string, Inode>();
     for (const entry of readdirSync(directory, { withFileTypes: true })) {
       const create = entry.isDirectory() ? newDirectory : newFile;
-      names.set(entry.name, getOrInsert(this.#inodes, join(directory, entry.name), create));
+      names.set(entry.name, this.#inodes.getOrInsertComputed(join(directory, entry.name), create));
     }
 
-    getOrInsert(this.#inodes, directory, newDirectory).stored = names;
+    this.#inodes.getOrInsertComputed(directory, newDirectory).stored = names;
   }
 
   /** Reads a directory as it is now, and enters each of its inodes in `byPath`. */

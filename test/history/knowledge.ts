@@ -2,7 +2,6 @@
  * Models what each host must know by now, from the history alone. A host knows its own commands at once, and
  * all that another host knows once the two have been in contact for long enough. It may know more.
  */
-import { getOrInsert } from '../../proto/maps.ts';
 
 /** The deadline for two hosts to find each other after a start or a partition, and to catch up. */
 export const CONTACT_MS = 60_000;
@@ -43,7 +42,7 @@ export class Knowledge {
   }
 
   learn(host: string, fact: object): void {
-    getOrInsert(this.#of(host), fact, () => this.#now);
+    this.#of(host).getOrInsertComputed(fact, () => this.#now);
   }
 
   knows(host: string, fact: object): boolean {
@@ -59,7 +58,7 @@ export class Knowledge {
   }
 
   #of(host: string): Map<object, number> {
-    return getOrInsert(this.#facts, host, () => new Map());
+    return this.#facts.getOrInsertComputed(host, () => new Map());
   }
 }
 

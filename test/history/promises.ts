@@ -4,7 +4,6 @@ import { isDeepStrictEqual } from 'node:util';
 import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import { UPDATABLE_KEYS, optionOf } from '../../agent/overlay/networks/options.ts';
 import type { Labels } from '../../agent/overlay/networks/options.ts';
-import { getOrInsert } from '../../proto/maps.ts';
 import { withoutTimes } from '../../proto/networks/change-times.ts';
 import type { ServicePortRecord } from '../../proto/networks/service-ports.ts';
 import { egressSetKey } from '../../proto/policy/rows.ts';
@@ -489,7 +488,11 @@ export class Promises {
   #mayHaveForgottenLoss(container: Container): boolean {
     const { process } = container.host;
     const { now } = this.#world.scheduler;
-    const loss = getOrInsert(this.#losses, container, () => ({ process, sinceMs: now, isStored: false }));
+    const loss = this.#losses.getOrInsertComputed(container, () => ({
+      process,
+      sinceMs: now,
+      isStored: false,
+    }));
 
     if (process === loss.process && now - loss.sinceMs >= STORE_MAX_MS) loss.isStored = true;
     return process !== loss.process && !loss.isStored;

@@ -2,7 +2,6 @@
  * Models the role that each host must see for each key, from the history alone. A list of networks is text:
  * names with commas between them, "*" for all, or "-" for none.
  */
-import { getOrInsert } from '../../proto/maps.ts';
 import type { GrantedNetworks } from '../../proto/state/grant.ts';
 import type { Host } from './host.ts';
 import { Setting } from './knowledge.ts';
@@ -45,7 +44,7 @@ export class Roles {
 
   /** `first` is the list with which the key was admitted. */
   of(host: Host, keyHex: string, first = this.#firstOf(host)): Role {
-    const role = getOrInsert(this.#byKey, keyHex, () => ({
+    const role = this.#byKey.getOrInsertComputed(keyHex, () => ({
       host,
       networks: new Setting(this.#knowledge, first),
       demotions: [],
@@ -54,7 +53,7 @@ export class Roles {
     }));
 
     if (host.isEphemeral || host.daemon?.identities.keyHex === keyHex || host.daemon === undefined)
-      getOrInsert(this.#byName, host.name, () => role);
+      this.#byName.getOrInsertComputed(host.name, () => role);
     return role;
   }
 

@@ -5,7 +5,6 @@
  */
 import type { Endpoint } from '../../agent/overlay/endpoints/endpoint.ts';
 import { signerOf, verifier } from '../../agent/platform/crypto/ed25519.ts';
-import { getOrInsert } from '../../proto/maps.ts';
 import { below } from '../../proto/rng.ts';
 import { cheapAead } from '../sim/cheap-aead.ts';
 import { cheapIdentity } from '../sim/cheap-identity.ts';
@@ -82,7 +81,7 @@ const verdicts = new Map<string, boolean>();
 function verify(publicKey: Uint8Array, bytes: Uint8Array, signature: Uint8Array): boolean {
   if (verdicts.size > 10_000) verdicts.clear();
   const key = `${publicKey.length} ${signature.length} ${Buffer.concat([publicKey, signature, bytes]).toString('latin1')}`;
-  return getOrInsert(verdicts, key, () => verifier.verify(publicKey, bytes, signature));
+  return verdicts.getOrInsertComputed(key, () => verifier.verify(publicKey, bytes, signature));
 }
 
 class NoNamespace extends Error {}

@@ -1,5 +1,4 @@
 /** The simulated cluster of one history, and what its user remembers of the commands that succeeded. */
-import { getOrInsert } from '../../proto/maps.ts';
 import { Exceptions } from './exceptions.ts';
 import type { Exception } from './exceptions.ts';
 import type { Daemon, Host } from './host.ts';
@@ -170,7 +169,7 @@ export class World {
   }
 
   rulesOf(name: string): Rules {
-    return getOrInsert(this.#rules, name, () => ({
+    return this.#rules.getOrInsertComputed(name, () => ({
       content: new Setting(this.knowledge, ''),
       outbound: new Setting(this.knowledge, ''),
       project: new Setting(this.knowledge, ''),

@@ -3,7 +3,6 @@ import type { Test } from 'tap';
 import type { Container, Daemon, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
-import { getOrInsert } from '../../proto/maps.ts';
 import { soakOk } from '../soak.ts';
 import { startHost } from './attached.ts';
 import { testbedFor } from './cluster.ts';
@@ -61,7 +60,7 @@ export async function floatingHosts(t: Test): Promise<FloatingHosts> {
 const withPrefix = (ip: string): string => `${ip}/${ip.includes(':') ? 64 : 16}`;
 const MACS = new Map<Container, string>();
 export const macOf = (container: Container): string =>
-  getOrInsert(MACS, container, () => /ether (\S+)/.exec(container.ip('link', 'show', 'eth0'))![1]!);
+  MACS.getOrInsertComputed(container, () => /ether (\S+)/.exec(container.ip('link', 'show', 'eth0'))![1]!);
 
 /** The kernel announces all addresses of an interface whenever its MAC is set. */
 export function announce(container: Container): void {

@@ -130,7 +130,7 @@ export function usesRegistry({ file }: Job, root: string): boolean {
 /** A pattern is any part of a job's name, in which `*` stands for any text. */
 export function matches(job: Job, pattern: string): boolean {
   const parts = pattern.replace(/^\.\//, '').split('*');
-  const escaped = parts.map((part) => part.replaceAll(/[^\w/]/g, '\\$&'));
+  const escaped = parts.map((part) => RegExp.escape(part));
   return new RegExp(escaped.join('.*')).test(jobName(job));
 }
 

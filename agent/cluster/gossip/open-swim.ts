@@ -1,6 +1,5 @@
 /** Creates the membership object with this host's name, address and capabilities. */
 import type { Lag } from '../../../proto/lag.ts';
-import { getOrInsert } from '../../../proto/maps.ts';
 import type { Signer } from '../../../proto/signing.ts';
 import type { State } from '../../../proto/state/replica/state.ts';
 import { refusal } from '../../../proto/state/wire/version-gate.ts';
@@ -44,7 +43,10 @@ export interface OpenedSwim {
 const takers = new WeakMap<Uint8Array, boolean>();
 
 function takesUserData(meta: Uint8Array): boolean {
-  return getOrInsert(takers, meta, () => isOverlaydMeta(meta) && refusal(STATE_VERSIONS, meta) === undefined);
+  return takers.getOrInsertComputed(
+    meta,
+    () => isOverlaydMeta(meta) && refusal(STATE_VERSIONS, meta) === undefined,
+  );
 }
 
 /** Traffic through a router needs relays, which the oldest wire version lacks. */

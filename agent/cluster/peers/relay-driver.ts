@@ -4,7 +4,6 @@
  */
 import { toHex } from '../../../proto/bytes.ts';
 import type { Address } from '../../../proto/env.ts';
-import { getOrInsert } from '../../../proto/maps.ts';
 import { networkBits, relayIdOf } from '../../../proto/relay/id.ts';
 import { RELAYED_PROBE_BYTES, wrapForRelay } from '../../../proto/relay/messages.ts';
 import { FEW_PEERS, Routes } from '../../../proto/relay/routes.ts';
@@ -135,7 +134,7 @@ export class RelayDriver extends PeerDriver<Peer, RouteTransmit> {
     for (const key of this.#interestKeys) {
       const [vni, claims] = [vniOfKeyHex(key), state.claims(0, TABLE.interest, key, owners)];
       if (vni === undefined || (!owners && claims.length === 0)) this.#interestKeys.delete(key);
-      else for (const { owner } of claims) getOrInsert(vnis, owner, () => []).push(vni);
+      else for (const { owner } of claims) vnis.getOrInsertComputed(owner, () => []).push(vni);
     }
     const members = names.flatMap((name) => gossip.swim.member(name) ?? []);
     members.sort((a, b) => Number(isUp(b)) - Number(isUp(a)));

@@ -1,5 +1,4 @@
 import { Backoff } from '../../../proto/backoff.ts';
-import { getOrInsert } from '../../../proto/maps.ts';
 import { ipFamily } from '../../platform/config/address.ts';
 import { isBehindRouter, selectAddresses } from '../../platform/config/advertise.ts';
 import {
@@ -395,7 +394,7 @@ export class HostAddress {
   /** Whether the address has been unusable for too long. If not yet, another check follows. */
   #isLost(ip: string, presence: Exclude<Presence, 'here'>): boolean {
     const now = this.#options.now();
-    const loss = getOrInsert(this.#losses, ip, () => ({ sinceMs: now, isReported: false }));
+    const loss = this.#losses.getOrInsertComputed(ip, () => ({ sinceMs: now, isReported: false }));
     const leftMs = (presence === 'gone' ? GONE_MS : DOWN_MS) - (now - loss.sinceMs);
     if (leftMs > 0) this.#comparison.schedule(Math.min(leftMs, GONE_MS));
     return leftMs <= 0;

@@ -4,7 +4,6 @@
  *
  * Gossip is not restricted, because it carries no frames and serves as the probe.
  */
-import { getOrInsert } from '../../../proto/maps.ts';
 import type { Member } from '../../../proto/swim/interface.ts';
 import { CAPABILITY, decodeMeta } from '../../../proto/swim/meta.ts';
 import { isUp } from '../../../proto/swim/peer.ts';
@@ -308,7 +307,7 @@ export class PathGuard implements Feature {
     if (route === undefined) return undefined;
 
     const interfaces = route.devices
-      .map((index) => getOrInsert(this.#interfaceNames, index, () => linkName(index) ?? ''))
+      .map((index) => this.#interfaceNames.getOrInsertComputed(index, () => linkName(index) ?? ''))
       .sort();
     if (interfaces.includes('')) return undefined;
 

@@ -20,7 +20,6 @@
  */
 import { backoffMs } from '../../../proto/backoff.ts';
 import type { Address } from '../../../proto/env.ts';
-import { getOrInsert } from '../../../proto/maps.ts';
 import { isStandIn } from '../../../proto/stand-in.ts';
 import type { Member } from '../../../proto/swim/interface.ts';
 import { CAPABILITY, decodeMeta } from '../../../proto/swim/meta.ts';
@@ -121,7 +120,7 @@ export class PrivatePeers {
       };
       const candidate = known?.key === key ? known : { name, addr, localIp, key, ...untried };
       this.#candidates.set(addr.ip, candidate);
-      getOrInsert(this.#byLocalIp, localIp, () => []).push(candidate);
+      this.#byLocalIp.getOrInsertComputed(localIp, () => []).push(candidate);
     }
     this.#prune(byIp, own.localIp);
     this.probe();

@@ -4,7 +4,6 @@
  * nothing. Nothing is sent while no description is missing.
  */
 import { backoffMs } from '../../../proto/backoff.ts';
-import { getOrInsert } from '../../../proto/maps.ts';
 import type { Winner } from '../../../proto/view/network-table.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import { SMALL_REQUESTS_AT_ONCE } from '../../cluster/gossip/ask-hosts.ts';
@@ -55,10 +54,10 @@ export class Descriptions {
   /** Asks for the missing descriptions of these endpoints, and forgets those of all others. */
   follow(endpoints: readonly Described[]): void {
     const byOwner = new Map<string, Described[]>();
-    for (const endpoint of endpoints) getOrInsert(byOwner, endpoint.owner, () => []).push(endpoint);
+    for (const endpoint of endpoints) byOwner.getOrInsertComputed(endpoint.owner, () => []).push(endpoint);
     for (const host of this.#owners.keys()) if (!byOwner.has(host)) this.#owners.delete(host);
     for (const [host, own] of byOwner) {
-      const owner = getOrInsert(this.#owners, host, () => ({
+      const owner = this.#owners.getOrInsertComputed(host, () => ({
         known: new Map(),
         bytes: 0,
         failures: 0,

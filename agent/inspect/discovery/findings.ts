@@ -1,5 +1,4 @@
 /** Names the containers that the Docker API of a network omits. */
-import { getOrInsert } from '../../../proto/maps.ts';
 import type { Winner } from '../../../proto/view/network-table.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
 import { listed } from '../../platform/base/findings/limits.ts';
@@ -67,7 +66,7 @@ export function omissionFindings({ network, endpoints, view, isWorker, isOlder }
     // The doctor reports a host that is down by itself.
     const reason = endpoint.name === '' || endpoint.held ? undefined : reasonOf(endpoint);
     if (reason !== undefined)
-      getOrInsert(omitted, reason, () => []).push(`${endpoint.name} on ${endpoint.owner}`);
+      omitted.getOrInsertComputed(reason, () => []).push(`${endpoint.name} on ${endpoint.owner}`);
   }
   return Array.from(omitted, ([reason, containers]) => {
     const [severity, why, cure] = explanations(network.name)[reason];

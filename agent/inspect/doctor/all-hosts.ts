@@ -1,6 +1,5 @@
 /** For the command `overlayd doctor --all`: joins the findings of all hosts, and groups the equal ones. */
 import { hostname } from 'node:os';
-import { getOrInsert } from '../../../proto/maps.ts';
 import { isDaemonSilent } from '../../platform/api/client.ts';
 import type { ApiClient } from '../../platform/api/client.ts';
 import { foldWorstFirst } from '../../platform/base/findings/causes.ts';
@@ -61,10 +60,10 @@ export async function withOtherHosts(client: ApiClient, own: readonly Finding[])
  */
 export function grouped(findings: readonly HostFinding[]): Group[] {
   const byHost = new Map<string, HostFinding[]>();
-  for (const finding of findings) getOrInsert(byHost, finding.host, () => []).push(finding);
+  for (const finding of findings) byHost.getOrInsertComputed(finding.host, () => []).push(finding);
   const groups = new Map<string, { causes: HostFinding[]; effects: HostFinding[] }>();
   for (const { cause, effects } of [...byHost.values()].flatMap((own) => foldWorstFirst(own))) {
-    const group = getOrInsert(groups, keyOf(cause), () => ({ causes: [], effects: [] }));
+    const group = groups.getOrInsertComputed(keyOf(cause), () => ({ causes: [], effects: [] }));
     group.causes.push(cause as HostFinding);
     group.effects.push(...(effects as HostFinding[]));
   }
@@ -76,7 +75,7 @@ export function grouped(findings: readonly HostFinding[]): Group[] {
 function joined(findings: readonly HostFinding[]): GroupedFinding[] {
   const equal = new Map<string, { first: Finding; hosts: Set<string> }>();
   for (const { host, ...first } of worstFirst(findings))
-    getOrInsert(equal, keyOf(first), () => ({ first, hosts: new Set<string>() })).hosts.add(host);
+    equal.getOrInsertComputed(keyOf(first), () => ({ first, hosts: new Set<string>() })).hosts.add(host);
   return Array.from(equal.values(), ({ first, hosts }) => ({ ...first, hosts: [...hosts].sort() }));
 }
 

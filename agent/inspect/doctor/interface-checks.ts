@@ -1,7 +1,6 @@
 /**
  * Reports the filters of other programs on overlayd's interfaces, and the changes that overlayd cannot undo.
  */
-import { getOrInsert } from '../../../proto/maps.ts';
 import { findingOf, limited } from '../../platform/base/findings/finding.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
 import type { InterfaceWatch, Trouble } from '../../datapath/repair/interface-watch.ts';
@@ -43,7 +42,7 @@ function foreignFindings(troubles: readonly Trouble[], labelOf: (trouble: Troubl
   const byFilter = new Map<string, Trouble[]>();
   for (const trouble of troubles) {
     for (const label of new Set(trouble.foreign.map((filter) => filter.label)))
-      getOrInsert(byFilter, label, () => []).push(trouble);
+      byFilter.getOrInsertComputed(label, () => []).push(trouble);
   }
   return Array.from(byFilter, ([filter, affected]) => {
     const exposed = affected.find(({ lacksFallback }) => lacksFallback);

@@ -55,8 +55,7 @@ export class Paths {
     if (isStandIn(vtep.ip) && isStandIn(swim.self.addr.ip)) return noRelay(host);
     // In a large cluster the periodic checks may be minutes old, so probe the path again.
     const answers = new Set<'data' | 'aside' | 'gossip'>();
-    let onOpen = (): void => undefined;
-    const opened = new Promise<void>((resolve) => (onOpen = resolve));
+    const { promise: opened, resolve: onOpen } = Promise.withResolvers<void>();
     for (let probe = 0; probe < PROBES; probe++) {
       const isSent = links.echo.ping(host, (_, aside) => {
         answers.add(aside ? 'aside' : 'data');

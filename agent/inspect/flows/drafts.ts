@@ -1,7 +1,6 @@
 /**
  * The entries of a suggestion before any flow is added: the workloads of a network, with their current rules.
  */
-import { getOrInsert } from '../../../proto/maps.ts';
 import type { Direction } from '../../../proto/policy/rows.ts';
 import { EVERY_CONTAINER, formatRule, parseRules, policyName } from '../../../proto/policy/rules.ts';
 import { LIST_OF } from '../../../proto/policy/stored-rules.ts';
@@ -67,7 +66,7 @@ export class Drafts {
     const all = [...containers, ...flows.flatMap(({ from, to }) => [from, to])];
     for (const each of all)
       if (each.project !== undefined)
-        getOrInsert(this.#projects, serviceKey(each), () => new Set<string>()).add(each.project);
+        this.#projects.getOrInsertComputed(serviceKey(each), () => new Set<string>()).add(each.project);
     const here = all.filter((each) => each.network === network);
     // A running container comes first, so its flows from before a change of its names go to its current
     // workload.
@@ -82,8 +81,8 @@ export class Drafts {
       )
         continue;
       const name = this.qualified(container, workload);
-      getOrInsert(this.#byContainer, containerKey(container), () => {
-        const draft = getOrInsert(this.#drafts, JSON.stringify([runtime, name]), () =>
+      this.#byContainer.getOrInsertComputed(containerKey(container), () => {
+        const draft = this.#drafts.getOrInsertComputed(JSON.stringify([runtime, name]), () =>
           newDraft({ name, workload, runtime, hasEgressRules: withEgress }, stored),
         );
         draft.hasEgressRules ||=

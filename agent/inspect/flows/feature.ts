@@ -1,6 +1,5 @@
 /** The flow log, and the cluster-wide queries behind `overlayd flows` and `overlayd policy`. */
 import type { z } from 'zod';
-import { getOrInsert } from '../../../proto/maps.ts';
 import { NO_STORED_RULES } from '../../../proto/policy/stored-rules.ts';
 import { CAPABILITY } from '../../../proto/swim/meta.ts';
 import { route } from '../../platform/api/route.ts';
@@ -277,9 +276,9 @@ export class FlowsFeature implements Feature {
     const absent = new Map<keyof typeof WHY_MISSING, string[]>();
     for (const [host, isExpected] of attached) {
       const state = stateOf(host);
-      if (isExpected && state !== 'answers') getOrInsert(absent, state, () => []).push(host);
+      if (isExpected && state !== 'answers') absent.getOrInsertComputed(state, () => []).push(host);
     }
-    for (const [host, reason] of failed) getOrInsert(absent, reason, () => []).push(host);
+    for (const [host, reason] of failed) absent.getOrInsertComputed(reason, () => []).push(host);
 
     const what = request.subject === 'flows' ? 'flows' : 'containers';
     const gaps = Array.from(absent, ([reason, names]): Gap => {

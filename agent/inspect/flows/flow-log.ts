@@ -9,7 +9,6 @@
  * Each DNS name has its own lines. A flow for whose name there is no room is summed in a line without one.
  */
 import { z } from 'zod';
-import { getOrInsert } from '../../../proto/maps.ts';
 import type { StateFormat } from '../../platform/store/state-file.ts';
 import type { VerdictRecord } from '../../datapath/dataplane/policy.ts';
 import { DNS_NAMES_MAX, deniedQueryEnd, dnsNamesOf, isDeniedQuery, withDnsNames } from './dns-names.ts';
@@ -197,7 +196,7 @@ export class FlowLog {
       this.#evict(this.#host.victim(LINES_MAX), line.lastMs);
       entry = { id: ++this.#id, key, line };
       this.#entries.set(key, entry);
-      getOrInsert(this.#containers, container, () => new Room()).countName(line.to, 1);
+      this.#containers.getOrInsertComputed(container, () => new Room()).countName(line.to, 1);
     } else entry.line = summed(entry.line, line);
     entry.hasClientSent ||= hasClientSent;
     entry.hasServerSent ||= hasServerSent;

@@ -3,7 +3,6 @@
  *
  * It goes by the names in the log, because the containers may be gone, and their addresses given to others.
  */
-import { getOrInsert } from '../../../proto/maps.ts';
 import { isInAny } from '../../../proto/policy/classes.ts';
 import { filtersByDnsRules, isWildcard, matchesName, mayResolve } from '../../../proto/policy/dns-rules.ts';
 import { coversPort } from '../../../proto/policy/match.ts';
@@ -60,7 +59,7 @@ export class FlowJudge {
 
   /** A container that is gone is taken to have the own rules of a running one of its workload. */
   listsOf(end: Named): SummedLists {
-    return getOrInsert(this.#lists, containerKey(end), () => {
+    return this.#lists.getOrInsertComputed(containerKey(end), () => {
       const running = this.#runningLike(end);
       const own = running === undefined ? {} : ownLists(running);
       return this.#storedOf(end.network ?? '').addTo(own, this.#ownNames(end));

@@ -7,7 +7,6 @@
  * if the receiver has no log.
  */
 import { setImmediate as turn } from 'node:timers/promises';
-import { getOrInsert } from '../../../proto/maps.ts';
 import { allowances, reasonsOf } from './advice.ts';
 import { dnsNamesOf } from './dns-names.ts';
 import { localEnd, pathKey, summed } from './flow-log.ts';
@@ -34,7 +33,7 @@ export async function mergeLines(lines: readonly Line[], logging: ReadonlySet<st
   const paths = new Map<string, Map<string, Line>>();
   const named = await withNames(lines);
   for await (const line of paced(named.sort((a, b) => a.lastMs - b.lastMs))) {
-    const path = getOrInsert(paths, pathKey(line), () => new Map<string, Line>());
+    const path = paths.getOrInsertComputed(pathKey(line), () => new Map<string, Line>());
     const key = `${line.direction} ${line.decision.verdict}`;
     const earlier = path.get(key);
     path.set(key, earlier === undefined ? line : summed(earlier, line));
@@ -59,9 +58,9 @@ async function withNames(lines: readonly Line[]): Promise<Line[]> {
   for await (const line of paced(lines)) {
     const own = localEnd(line);
     for (const address of own.addresses)
-      getOrInsert(owners, key(line, line.direction === 'in' ? 'to' : 'from', own, address), () => []).push(
-        line,
-      );
+      owners
+        .getOrInsertComputed(key(line, line.direction === 'in' ? 'to' : 'from', own, address), () => [])
+        .push(line);
   }
   return lines.map((line) => {
     const side = line.direction === 'in' ? 'from' : 'to';

@@ -2,7 +2,6 @@
  * Finds the running containers that a change of stored rules opens: a container loses its last list, gets a
  * rule that allows more, or has a rule for a group that gains a member.
  */
-import { getOrInsert } from '../../../proto/maps.ts';
 import { includesPattern, isWildcard } from '../../../proto/policy/dns-rules.ts';
 import { coversPort } from '../../../proto/policy/match.ts';
 import type { Direction } from '../../../proto/policy/rows.ts';
@@ -23,9 +22,9 @@ export class Matches {
   constructor(containers: readonly ContainerPolicy[], judge: FlowJudge) {
     this.judge = judge;
     for (const container of containers) {
-      const names = getOrInsert(this.#holders, container.network.toLowerCase(), () => new Map());
+      const names = this.#holders.getOrInsertComputed(container.network.toLowerCase(), () => new Map());
       for (const name of judge.namesOf(container))
-        getOrInsert(names, name, () => new Set<ContainerPolicy>()).add(container);
+        names.getOrInsertComputed(name, () => new Set<ContainerPolicy>()).add(container);
     }
   }
 
@@ -65,7 +64,7 @@ export async function openingsOf(
       }
 
       const key = JSON.stringify([network, old.map(formatRule), next.map(formatRule)]);
-      const rules = getOrInsert(known, key, () => {
+      const rules = known.getOrInsertComputed(key, () => {
         const wider = next.filter((rule) => !isIncluded(rule, old, network, before, after));
         return [...new Set(wider.map(formatRule))];
       });

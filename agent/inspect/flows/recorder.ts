@@ -2,7 +2,6 @@
  * Names the verdicts of the data path, adds them to the flow log, counts them, and keeps the log in the state
  * directory.
  */
-import { getOrInsert } from '../../../proto/maps.ts';
 import { everySeconds } from '../../platform/base/beat.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { unwatchAll } from '../../platform/base/signal.ts';
@@ -136,7 +135,10 @@ export class Recorder {
   }
 
   #countQuery({ endpoint: local, name }: DeniedQuery): void {
-    const { counts } = getOrInsert(this.#queries, local.endpoint.id, () => ({ local, counts: new Map() }));
+    const { counts } = this.#queries.getOrInsertComputed(local.endpoint.id, () => ({
+      local,
+      counts: new Map(),
+    }));
     const key = counts.size < DNS_NAMES_MAX || counts.has(name) ? name : undefined;
     counts.set(key, (counts.get(key) ?? 0) + 1);
   }
@@ -179,8 +181,8 @@ export class Recorder {
     count: number,
   ): void {
     const network = local.network.name;
-    const samples = getOrInsert(this.#totals, network, () => new Map<string, [Sample[0], number]>());
-    getOrInsert(samples, `${direction} ${verdict}`, (): [Sample[0], number] => [
+    const samples = this.#totals.getOrInsertComputed(network, () => new Map<string, [Sample[0], number]>());
+    samples.getOrInsertComputed(`${direction} ${verdict}`, (): [Sample[0], number] => [
       { network, direction, verdict },
       0,
     ])[1] += count;

@@ -8,7 +8,6 @@
  * The first `dns:` rule stops a container from resolving other names. Names therefore get their rules last,
  * when it is known whether the list has this effect.
  */
-import { getOrInsert } from '../../../proto/maps.ts';
 import { filtersByDnsRules, mayResolve } from '../../../proto/policy/dns-rules.ts';
 import { coversPort } from '../../../proto/policy/match.ts';
 import type { Direction } from '../../../proto/policy/rows.ts';
@@ -114,7 +113,7 @@ class Suggester {
     const current = this.#rulesOf(draft, own, direction);
     if (isDeniedQuery(other) && mayResolve(current, other.name)) return;
     const isNamed = flow.answered > 0 && this.#isWrittenByName(other);
-    const later = getOrInsert(this.#byName, draft, () => ({ named: [], queries: [] }));
+    const later = this.#byName.getOrInsertComputed(draft, () => ({ named: [], queries: [] }));
     const isCovered = this.#judge.covers(current, flow, direction);
     const label = isOwnRule(decision) ? parseRules(decision?.rule ?? '').value?.[0] : undefined;
     const isLabelKept = label !== undefined && !draft.isRunning;
@@ -237,7 +236,7 @@ class Suggester {
     if (other.kind !== 'outside' && other.kind !== 'internet')
       return this.#addContainer(draft, flow, direction, other);
     const key = JSON.stringify([draft.runtime, draft.name, direction, other.kind, flow.protocol, flow.port]);
-    const group = getOrInsert(this.#classes, key, () => ({
+    const group = this.#classes.getOrInsertComputed(key, () => ({
       draft,
       direction,
       flow,

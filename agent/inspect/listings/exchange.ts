@@ -2,7 +2,6 @@
  * Sends listing requests to other hosts, and responds to their requests within a budget of bytes and CPU
  * time.
  */
-import { getOrInsert } from '../../../proto/maps.ts';
 import { LISTING } from '../../../proto/state/wire/rpc.ts';
 import { TokenBucket } from '../../../proto/token-bucket.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
@@ -78,7 +77,7 @@ function respond(
   if (check !== undefined) return closedPorts(check.ports);
   const request = requestSchema.parse(json);
   const byNetwork = new Map<string, Row[]>();
-  for (const row of rows(request)) getOrInsert(byNetwork, row.network, () => []).push(row);
+  for (const row of rows(request)) byNetwork.getOrInsertComputed(row.network, () => []).push(row);
   const asked = attached().filter(({ vni }) => request.vnis.includes(vni));
   return fitted(asked.map(({ name, vni }) => ({ vni, rows: byNetwork.get(name) ?? [] })));
 }

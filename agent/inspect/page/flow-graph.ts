@@ -1,5 +1,4 @@
 /** Turns the flows between containers into the nodes and arrows of the map. It does no I/O. */
-import { getOrInsert } from '../../../proto/maps.ts';
 import type { Direction } from '../../../proto/policy/rows.ts';
 import { policyName } from '../../../proto/policy/rules.ts';
 import { LIST_OF } from '../../../proto/policy/stored-rules.ts';
@@ -59,14 +58,16 @@ export class FlowGraph {
   ) {
     for (const each of [...policies.rows, ...judged.flatMap(({ flow }) => [flow.from, flow.to])])
       if (each.project !== undefined)
-        getOrInsert(this.#projects, serviceKey(each), () => new Set<string>()).add(each.project);
+        this.#projects.getOrInsertComputed(serviceKey(each), () => new Set<string>()).add(each.project);
     this.#lines = new Searchable(withDenials(judged.map((each) => this.#lineOf(each))), searchTextOf);
     this.#stored = stored;
     this.#logging = new Set(policies.networks.flatMap(({ name, mode }) => (mode === 'off' ? [] : name)));
     this.#nowMs = nowMs;
     for (const container of policies.rows) {
       const node = this.#nodeOf({ ...container, kind: 'container' });
-      getOrInsert(this.#services, node.id, () => ({ node, containers: [] })).containers.push(container);
+      this.#services
+        .getOrInsertComputed(node.id, () => ({ node, containers: [] }))
+        .containers.push(container);
     }
   }
 
@@ -185,7 +186,7 @@ export class FlowGraph {
         for (const { setting, rule } of allowances({ ...line.flow, [other]: named }).filter(
           (each) => each.end === end,
         )) {
-          const { missing } = getOrInsert(fixes, `${setting} ${name}`, () => ({
+          const { missing } = fixes.getOrInsertComputed(`${setting} ${name}`, () => ({
             workload: name,
             network: own.network ?? '',
             setting: isStored ? settingOf(undefined, direction) : setting,

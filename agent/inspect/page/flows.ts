@@ -2,7 +2,6 @@
  * The data of the map, from the flow logs and policies of all hosts. They are read in the background, once
  * for all viewers, and only while a map is open.
  */
-import { getOrInsert } from '../../../proto/maps.ts';
 import { StoredRules } from '../../../proto/policy/stored-rules.ts';
 import { reasonOf } from '../../platform/base/reason.ts';
 import { flowsApi, rulesApi } from '../flows/api.ts';
@@ -50,7 +49,7 @@ class Snapshot {
 
   view(search: Search, filter: MapFilter): MapView {
     if (this.#views.size >= VIEWS_MAX) this.#views.clear();
-    return getOrInsert(this.#views, JSON.stringify([search, filter]), () => {
+    return this.#views.getOrInsertComputed(JSON.stringify([search, filter]), () => {
       const { all, ...drawn } = this.#graph.select(search.words, filter);
       return {
         map: { networks: this.#networks, ...lostOf(this.#flows, filter), isPending: false, ...drawn },

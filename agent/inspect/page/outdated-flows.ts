@@ -6,7 +6,6 @@
  * has ended, such as one run of a job, is also succeeded by any container of its workload. A rule may allow
  * only some addresses of a class, so a class is the same end only with the same address.
  */
-import { getOrInsert } from '../../../proto/maps.ts';
 import type { Flow, FlowEnd, PolicyListing } from '../flows/schemas.ts';
 
 /** Returns a test of whether a container is known to have ended. */
@@ -27,7 +26,7 @@ export function withoutOutdated(flows: readonly Flow[], policies: PolicyListing)
   const contested = withMixedVerdicts(withMixedVerdicts(flows, 'from'), 'to');
   for (const flow of contested)
     for (const path of pathsOf(flow, keysOf)) {
-      const byVerdict = getOrInsert(latest, path, (): Partial<Record<Flow['verdict'], Flow>> => ({}));
+      const byVerdict = latest.getOrInsertComputed(path, (): Partial<Record<Flow['verdict'], Flow>> => ({}));
       const known = byVerdict[flow.verdict];
       if (known === undefined || isNewer(flow, known)) byVerdict[flow.verdict] = flow;
     }
@@ -48,7 +47,7 @@ function withMixedVerdicts(flows: readonly Flow[], side: 'from' | 'to'): Flow[] 
   const verdicts = new Map<string, Set<string>>();
   for (const flow of flows)
     for (const name of namesOf(flow[side]))
-      getOrInsert(verdicts, name, () => new Set<string>()).add(flow.verdict);
+      verdicts.getOrInsertComputed(name, () => new Set<string>()).add(flow.verdict);
   return flows.filter((flow) => namesOf(flow[side]).some((name) => verdicts.get(name)?.size !== 1));
 }
 

@@ -5,7 +5,6 @@
  * like a running one of its workload, or else by the stored rules. An end whose rules or peer are not known
  * keeps its logged decision, and so does a pod, whose NetworkPolicies only its host can evaluate.
  */
-import { getOrInsert } from '../../../proto/maps.ts';
 import { filtersByDnsRules, filtersNames, mayResolve } from '../../../proto/policy/dns-rules.ts';
 import { coversPort } from '../../../proto/policy/match.ts';
 import type { Direction } from '../../../proto/policy/rows.ts';
@@ -144,7 +143,7 @@ class PresentRules {
     return this.#byRules(
       flow,
       direction,
-      getOrInsert(this.#parsed, list, () => parsed(list)),
+      this.#parsed.getOrInsertComputed(list, () => parsed(list)),
     );
   }
 

@@ -2,7 +2,6 @@
  * Builds the rows of the status page's lists from the responses of the admin API. These are pure functions.
  */
 import type { ProbeCause } from '../../../proto/fast-path/causes.ts';
-import { getOrInsert } from '../../../proto/maps.ts';
 import { sortBy } from '../../platform/base/sort-by.ts';
 import { shortRoleText } from '../../cluster/enrolment/summary.ts';
 import type { FdbEntry, NetworkSummary } from '../../overlay/networks/schemas.ts';
@@ -196,7 +195,8 @@ export function containerRows(
 ): Map<ContainerRow, ContainerLists> {
   const backends = new Map<string, ServiceBackend[]>();
   for (const { members } of names) {
-    for (const each of members) getOrInsert(backends, `${each.host}\0${each.container}`, () => []).push(each);
+    for (const each of members)
+      backends.getOrInsertComputed(`${each.host}\0${each.container}`, () => []).push(each);
   }
 
   const groups = new Map<
@@ -206,7 +206,7 @@ export function containerRows(
   for (const { name, mac, network, ips, owner, vtep } of endpoints) {
     const id = name ?? mac;
     const host = owner ?? vtep ?? '';
-    const { own } = getOrInsert(groups, `${host}\0${id}`, () => ({ id, name, host, own: [] }));
+    const { own } = groups.getOrInsertComputed(`${host}\0${id}`, () => ({ id, name, host, own: [] }));
     own.push({ network, addresses: ips, mac });
   }
 

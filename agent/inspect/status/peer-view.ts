@@ -1,5 +1,4 @@
 /** The peers as shown to users. Read-only. */
-import { getOrInsert } from '../../../proto/maps.ts';
 import { toHex } from '../../../proto/bytes.ts';
 import { isStandIn } from '../../../proto/stand-in.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
@@ -140,7 +139,7 @@ export class PeerView {
     for (const { owner, key, value } of state.records(0, TABLE.interest)) {
       const vni = vniOfKeyHex(toHex(key));
       if (vni === undefined || isReaderOnly(value)) continue;
-      getOrInsert(found, owner, () => []).push(names.get(vni) ?? `vni-${vni}`);
+      found.getOrInsertComputed(owner, () => []).push(names.get(vni) ?? `vni-${vni}`);
     }
     return found;
   }

@@ -3,7 +3,6 @@
  * rules to the first packet of a flow only, so every such change can leave wrong entries in connection
  * tracking.
  */
-import { getOrInsert } from '../../../proto/maps.ts';
 import { isOwnChain } from './chains.ts';
 import type { Chain } from './chains.ts';
 import type { Saved } from './saved-rules.ts';
@@ -61,6 +60,6 @@ export function natDifference(
 /** Returns a test of whether a rule is among `rules`. */
 function testFor(rules: readonly NatRule[]): (rule: NatRule) => boolean {
   const chains = new Map<string, Set<string>>();
-  for (const { chain, rule } of rules) getOrInsert(chains, chain, () => new Set()).add(rule);
+  for (const { chain, rule } of rules) chains.getOrInsertComputed(chain, () => new Set()).add(rule);
   return ({ chain, rule }) => chains.get(chain)?.has(rule) === true;
 }

@@ -8,7 +8,6 @@
  * The rules and routes are in the container's namespace. They are removed with their endpoint, and stay while
  * overlayd is down.
  */
-import { getOrInsert } from '../../../proto/maps.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
 import { limited } from '../../platform/base/findings/finding.ts';
@@ -157,7 +156,7 @@ export class SourceRouting implements Feature {
     const containers = new Map<string, Endpoint[]>();
     for (const endpoint of this.#options.endpoints.list())
       if (endpoint.netns !== undefined && endpoint.workload?.container !== undefined)
-        getOrInsert(containers, endpoint.netns, () => []).push(endpoint);
+        containers.getOrInsertComputed(endpoint.netns, () => []).push(endpoint);
     return containers;
   }
 

@@ -1,6 +1,5 @@
 /** Finds address collisions by comparing announced endpoints with the owners of ranges. */
 import { anyHolds, parseAddress } from '../../../proto/ipam/block.ts';
-import { getOrInsert } from '../../../proto/maps.ts';
 import type { AddressCollision } from './interface.ts';
 import type { NetworkPool } from './network-pool.ts';
 
@@ -104,7 +103,7 @@ function indexOf(owners: readonly Owner[]): (address: bigint) => Owner | undefin
   const bySize = new Map<bigint, Map<bigint, number>>();
   for (const [index, { own }] of [...owners.entries()].toReversed())
     for (const { base, bits } of own)
-      getOrInsert(bySize, BigInt(bits), () => new Map()).set(base >> BigInt(bits), index);
+      bySize.getOrInsertComputed(BigInt(bits), () => new Map()).set(base >> BigInt(bits), index);
   return (address) => {
     let first = owners.length;
     for (const [bits, blocks] of bySize) first = Math.min(first, blocks.get(address >> bits) ?? first);

@@ -4,7 +4,7 @@
  */
 import { toHex } from '../../../proto/bytes.ts';
 import type { StateChange } from '../../../proto/state/interface.ts';
-import { getOrInsert, update } from '../../../proto/maps.ts';
+import { update } from '../../../proto/maps.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
 import { Members } from '../../../proto/ipam/members.ts';
 import { poolOfKey } from '../../../proto/ipam/records.ts';
@@ -84,7 +84,7 @@ export class PoolSet {
     const pool = this.#byPool.get(keyHex.slice(0, POOL_KEY_CHARS));
     if (pool === undefined) return;
     const id = `${table} ${keyHex}`;
-    const known = getOrInsert(this.#authors, id, () => new Map<string, Uint8Array>());
+    const known = this.#authors.getOrInsertComputed(id, () => new Map<string, Uint8Array>());
     const claims = this.#options.state.claims(0, table, keyHex, owners);
     const values = new Map(claims.map(({ owner, value }) => [owner, value]));
     for (const owner of [...values.keys(), ...(owners ?? known.keys())])

@@ -1,5 +1,4 @@
 /** Reports the names that may lead a container of this host to another container than its operator means. */
-import { getOrInsert } from '../../../proto/maps.ts';
 import { findName } from '../../../proto/names/lookup.ts';
 import type { FoundName, NamedNetwork } from '../../../proto/names/lookup.ts';
 import { namesOf } from '../../../proto/view/network-table.ts';
@@ -22,7 +21,7 @@ export function ambiguousNames(clients: readonly Client[], sources: Sources): Fi
   const groups = new Map<string, Client[]>();
   for (const client of clients.filter(({ networks }) => networks.length > 1)) {
     const key = JSON.stringify(client.networks.map(({ name, links = [] }) => [name, ...links]));
-    getOrInsert(groups, key, () => []).push(client);
+    groups.getOrInsertComputed(key, () => []).push(client);
   }
   return limited([...groups.values()].flatMap((group) => findingsOf(group, sources)));
 }

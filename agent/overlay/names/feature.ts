@@ -9,7 +9,6 @@
  * before containers have outbound access.
  */
 import { setTimeout as sleep } from 'node:timers/promises';
-import { getOrInsert } from '../../../proto/maps.ts';
 import { answerQuery } from '../../../proto/names/answer.ts';
 import type { Verdict } from '../../../proto/names/answer.ts';
 import { lookUpName } from '../../../proto/names/lookup.ts';
@@ -211,7 +210,7 @@ export class NamesFeature implements Feature {
   findings(): Finding[] {
     const byCause = new Map<string, Error[]>();
     for (const { failure } of this.#all().filter((each) => !isProvisional(each)))
-      if (failure !== undefined) getOrInsert(byCause, failure.message, () => []).push(failure);
+      if (failure !== undefined) byCause.getOrInsertComputed(failure.message, () => []).push(failure);
     const findings = Array.from(byCause, ([message, failures]): Finding => ({
       ...findingOf('names', failures[0]),
       severity: 'warn',

@@ -10,7 +10,6 @@
  * The descriptor store keeps the sockets, so their ports stay the same over a restart. Queries wait in them,
  * or in the TAP of their container if they were sent while no packet core ran.
  */
-import { getOrInsert } from '../../../proto/maps.ts';
 import type { Verdict } from '../../../proto/names/answer.ts';
 import type { Transport } from '../../../proto/names/message.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
@@ -168,7 +167,7 @@ export class GatewayResolver {
 
   #queriesOf(source: string): ContainerQueries | undefined {
     const id = this.#addresses[ipFamily(source)].get(canonicalIp(source) ?? '');
-    return id === undefined ? undefined : getOrInsert(this.#clients, id, () => this.#openClient(id));
+    return id === undefined ? undefined : this.#clients.getOrInsertComputed(id, () => this.#openClient(id));
   }
 
   #openClient(id: string): ContainerQueries {

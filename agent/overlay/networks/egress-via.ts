@@ -1,5 +1,4 @@
 /** Parses the option `egress-via=DESTINATION@HOST+…`, which names the egress hosts of a network. */
-import { getOrInsert } from '../../../proto/maps.ts';
 import type { Labels } from '../../../proto/networks/change-times.ts';
 import { NO_EGRESS_HOSTS, STORED_OPTIONS } from '../../../proto/networks/options.ts';
 import { EVERYTHING } from '../../../proto/policy/classes.ts';
@@ -58,7 +57,7 @@ export function egressRoutes(labels: Labels = {}): readonly EgressRoute[] {
     if (item === undefined) return UNREADABLE;
 
     const [destination, host] = item;
-    getOrInsert(routes, destination, () => []).push(host);
+    routes.getOrInsertComputed(destination, () => []).push(host);
   }
 
   return Array.from(routes, ([destination, hosts]) => ({ destination, hosts }));

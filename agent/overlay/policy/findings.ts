@@ -3,7 +3,6 @@
  * Findings about published ports are in ports/checks/policy-findings.ts, and those about labels that never
  * reach an endpoint are with each runtime.
  */
-import { getOrInsert } from '../../../proto/maps.ts';
 import { TOO_MANY_RULES, builtInSetOf, isEnforcing } from '../../../proto/policy/compile.ts';
 import type { PolicyNetwork } from '../../../proto/policy/compile.ts';
 import { isPod } from '../../../proto/policy/declared.ts';
@@ -166,7 +165,7 @@ export class PolicyReport implements Feature {
 
     const used = new Map<string, Set<string>>();
     const use = (network: string, name: string): void =>
-      void getOrInsert(used, network, () => new Set<string>()).add(name);
+      void used.getOrInsertComputed(network, () => new Set<string>()).add(name);
     for (const { network, lists, rules } of policed) {
       for (const name of lists.entries) use(network.id, name);
       for (const set of rules.flatMap(({ sets }) => sets).map(builtInSetOf))
@@ -198,7 +197,8 @@ export class PolicyReport implements Feature {
     const containers = new Map<string, Endpoint[]>();
     for (const each of endpoints.list()) {
       const isConnected = each.link === 'shared' || policy.get(each.id) !== undefined;
-      if (isConnected && each.netns !== undefined) getOrInsert(containers, each.netns, () => []).push(each);
+      if (isConnected && each.netns !== undefined)
+        containers.getOrInsertComputed(each.netns, () => []).push(each);
     }
 
     return [...containers.values()].flatMap((all) => {

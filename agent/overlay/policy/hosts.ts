@@ -3,7 +3,7 @@
  * which of them enforce no policy. It follows the cluster and the kernel only while a feature watches it.
  */
 import { isDeepStrictEqual } from 'node:util';
-import { getOrInsert, update } from '../../../proto/maps.ts';
+import { update } from '../../../proto/maps.ts';
 import { publicLans } from '../../../proto/policy/internet.ts';
 import { addressOf } from '../../../proto/prefix.ts';
 import { CAPABILITY, decodeMeta } from '../../../proto/swim/meta.ts';
@@ -196,7 +196,7 @@ export class Hosts implements Watchable<HostChanges> {
     this.#capabilities = capabilities;
 
     this.#ips.clear();
-    for (const [ip, host] of names) getOrInsert(this.#ips, host, () => []).push(ip);
+    for (const [ip, host] of names) this.#ips.getOrInsertComputed(host, () => []).push(ip);
 
     return { ...changed, capabilities: true };
   }

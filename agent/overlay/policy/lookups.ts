@@ -3,7 +3,6 @@
  * has a mode. The sets of `dns:` rules follow from these lookups, and so do the names in the flow log. A new
  * rule therefore covers earlier lookups. Containers share none, because their DNS servers can differ.
  */
-import { getOrInsert } from '../../../proto/maps.ts';
 import { isInAny } from '../../../proto/policy/classes.ts';
 import { isWildcard } from '../../../proto/policy/dns-rules.ts';
 import { LOOKUPS_MAX, LookupTable, countsFor, lookupOf } from '../../../proto/policy/lookup-table.ts';
@@ -137,7 +136,7 @@ export class Lookups implements ContainerLookups {
   }
 
   #tableOf(container: string): LookupTable {
-    return getOrInsert(this.#tables, container, () => new LookupTable());
+    return this.#tables.getOrInsertComputed(container, () => new LookupTable());
   }
 
   #size(): number {
@@ -178,7 +177,8 @@ export class Lookups implements ContainerLookups {
   /** The containers that have lookups. The tables of those that are gone are removed. */
   #containers(): Container[] {
     const all = new Map<string, PolicedEndpoint[]>();
-    for (const each of this.#options.endpoints()) getOrInsert(all, containerOf(each), () => []).push(each);
+    for (const each of this.#options.endpoints())
+      all.getOrInsertComputed(containerOf(each), () => []).push(each);
     return [...this.#tables].flatMap(([key, table]) => {
       const container = { key, table, endpoints: all.get(key) ?? [] };
       table.setPatterns(patternsOf(container.endpoints));

@@ -1,5 +1,4 @@
 /** Tells users why a host does not open a mesh port, in the doctor, in `explain` and in `services`. */
-import { getOrInsert } from '../../../proto/maps.ts';
 import { formatPorts } from '../../platform/config/port-ranges.ts';
 import type { HostPort } from '../../platform/config/port-ranges.ts';
 import type { Cause } from '../gateway/causes.ts';
@@ -66,7 +65,7 @@ export function groupClosed(
   for (const port of ports) {
     const closure = closureOf(port);
     if (closure !== undefined)
-      getOrInsert(groups, JSON.stringify(closure), () => ({ closure, ports: [] })).ports.push(port);
+      groups.getOrInsertComputed(JSON.stringify(closure), () => ({ closure, ports: [] })).ports.push(port);
   }
   return Array.from(groups.values(), (group) => ({
     closure: group.closure,

@@ -2,7 +2,6 @@
  * Published ports: those of this host's containers (`docker run -p`), and mesh ports, which every ingress
  * host opens. This file has the API routes, metrics and findings; publisher.ts opens and closes the ports.
  */
-import { getOrInsert } from '../../../proto/maps.ts';
 import { prefersSameHost } from '../../../proto/services/preference.ts';
 import { ENDPOINT_PORTS_MAX } from '../../../proto/state/values/endpoint.ts';
 import type { Route } from '../../platform/api/route.ts';
@@ -186,7 +185,12 @@ export class PortsFeature implements Feature {
   publishedServices(): Service[] {
     const rows = new Map<string, Service & { ports: ServicePorts[] }>();
     for (const { network, name, ...port } of this.servicePorts()) {
-      const row = getOrInsert(rows, `${network} ${name}`, () => ({ network, name, ports: [], members: [] }));
+      const row = rows.getOrInsertComputed(`${network} ${name}`, () => ({
+        network,
+        name,
+        ports: [],
+        members: [],
+      }));
       row.ports.push({ ...port, count: 1, ...this.#asMeshPort(network, keyOfPort(port)) });
     }
     return [...rows.values()];

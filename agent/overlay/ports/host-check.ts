@@ -1,5 +1,4 @@
 /** For the `services` commands: asks which hosts do not open some mesh ports, and formats the result. */
-import { getOrInsert } from '../../../proto/maps.ts';
 import type { ApiClient } from '../../platform/api/client.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { listed, listedHosts } from '../../platform/base/findings/limits.ts';
@@ -44,10 +43,12 @@ export function hostFields(
 export function checkWarnings({ closed, unknown }: MeshPortCheck): string[] {
   const byHost = new Map<string, { host: string; reason: string; ranges: string[] }>();
   for (const { host, reason, ports } of closed)
-    getOrInsert(byHost, `${host} ${reason}`, () => ({ host, reason, ranges: [] })).ranges.push(ports);
+    byHost.getOrInsertComputed(`${host} ${reason}`, () => ({ host, reason, ranges: [] })).ranges.push(ports);
   const lines = new Map<string, { subject: string; hosts: string[]; why: string }>();
   const add = (subject: string, host: string, why: string): void =>
-    void getOrInsert(lines, `${subject}: ${why}`, () => ({ subject, hosts: [], why })).hosts.push(host);
+    void lines
+      .getOrInsertComputed(`${subject}: ${why}`, () => ({ subject, hosts: [], why }))
+      .hosts.push(host);
   for (const { host, reason, ranges } of byHost.values()) {
     const fix =
       reason === 'in-use' || reason === 'failed' ? '. Run "overlayd doctor" there for the fix.' : '';

@@ -9,7 +9,6 @@
 import { z } from 'zod';
 import { encodeText, fromHex, toHex } from '../../../proto/bytes.ts';
 import type { RemovedOwner } from '../../../proto/ipam/pool/range-pool.ts';
-import { getOrInsert } from '../../../proto/maps.ts';
 import { KEY_BYTES } from '../../../proto/signing.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
 import { KEY_MAX_BYTES } from '../../../proto/state/records/record.ts';
@@ -121,7 +120,7 @@ export class RemovalFeature implements Feature {
     const { state, gossip } = this.#options;
     const now = monotonicMs();
     const keysByName = new Map<string, Set<string>>();
-    const keysOf = (name: string): Set<string> => getOrInsert(keysByName, name, () => new Set());
+    const keysOf = (name: string): Set<string> => keysByName.getOrInsertComputed(name, () => new Set());
     for (const { name, key } of this.#written.values()) keysOf(name).add(key);
     for (const { name, key } of hosts) {
       const before = this.#written.get(key);

@@ -3,7 +3,6 @@
  * log. Records do not name the runtime of a container, so the fixes name both Docker and Podman. No fix says
  * which container to remove, because a restart makes the original look like the newer one.
  */
-import { getOrInsert } from '../../../proto/maps.ts';
 import type { ConflictingContainer, NameConflict } from './name-conflicts.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
 import { listed, listedHosts } from '../../platform/base/findings/limits.ts';
@@ -29,7 +28,7 @@ export function conflictFindings(
     const { kind, containers } = conflict;
     const parties = containers.map(({ host, project }) => (kind === 'copies' ? host : project));
     const key = JSON.stringify([kind, isOfPods(conflict), ...new Set(parties)]);
-    getOrInsert(groups, key, () => []).push(conflict);
+    groups.getOrInsertComputed(key, () => []).push(conflict);
   }
   return Array.from(groups.values(), (group) =>
     group[0]!.kind === 'copies' ? copiesFinding(network, group) : projectsFinding(network, group, isUsed),

@@ -2,7 +2,6 @@
  * Tracks the services of the networks that this host is attached to, resolves their names, and keeps their
  * rows in the packet core up to date.
  */
-import { getOrInsert } from '../../../proto/maps.ts';
 import { endpointAddresses, endpointName } from '../../../proto/names/endpoint-addresses.ts';
 import { isAwaited, isServing, backendsOf, takesConnections } from '../../../proto/services/backends.ts';
 import type { Backend } from '../../../proto/services/backends.ts';
@@ -133,7 +132,7 @@ export class KnownServices {
     return services.flatMap((service) => {
       const compute = (): CoreService[] => this.#rowsOf(network, service);
       // These rows are not cached, because they also depend on the addresses of other containers.
-      return mayWait(service.backends) ? compute() : getOrInsert(rows, service, compute);
+      return mayWait(service.backends) ? compute() : rows.getOrInsertComputed(service, compute);
     });
   }
 

@@ -9,7 +9,6 @@
  * A label that declares replicas ends both. A container whose project is unknown may belong to any project.
  */
 import { WireError, encodeText } from '../../../proto/bytes.ts';
-import { getOrInsert } from '../../../proto/maps.ts';
 import { decodeNames } from '../../../proto/policy/names-record.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
 import type { StateNode } from '../../../proto/state/interface.ts';
@@ -201,7 +200,7 @@ function groupedBy(
 ): Map<string, Candidate[]> {
   const groups = new Map<string, Candidate[]>();
   for (const candidate of candidates)
-    for (const key of keysOf(candidate)) getOrInsert(groups, key, () => []).push(candidate);
+    for (const key of keysOf(candidate)) groups.getOrInsertComputed(key, () => []).push(candidate);
   return groups;
 }
 

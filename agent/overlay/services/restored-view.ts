@@ -7,7 +7,6 @@
  * and refuse connections to their services. If another host is restarting at the same time, that would last
  * until it is back. Restored endpoints never become forwarding rows, so no packet is sent on their account.
  */
-import { getOrInsert } from '../../../proto/maps.ts';
 import { DEAD_HOLD_MS } from '../../../proto/state/replica/options.ts';
 import type { ForwardingView } from '../../../proto/view/forwarding.ts';
 import { namesOf } from '../../../proto/view/network-table.ts';
@@ -51,7 +50,7 @@ export class RestoredView {
     this.#startedMs = now;
     this.#groups = options.restored.flatMap(({ vni, endpoints }) => {
       const byOwner = new Map<string, Winner[]>();
-      for (const endpoint of endpoints) getOrInsert(byOwner, endpoint.owner, () => []).push(endpoint);
+      for (const endpoint of endpoints) byOwner.getOrInsertComputed(endpoint.owner, () => []).push(endpoint);
       byOwner.delete(options.self);
       return Array.from(byOwner, ([owner, own]) => ({ vni, owner, endpoints: own, hasArrived: false }));
     });
@@ -125,7 +124,7 @@ export class RestoredView {
     for (const { vni, endpoints } of this.#groups) {
       for (const endpoint of endpoints) {
         for (const name of new Set(namesOf(endpoint)))
-          getOrInsert(this.#byName, `${vni} ${name}`, () => []).push(endpoint);
+          this.#byName.getOrInsertComputed(`${vni} ${name}`, () => []).push(endpoint);
       }
     }
   }

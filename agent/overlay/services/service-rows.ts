@@ -3,7 +3,6 @@
  * tables are bounded. At the limit, installed rows stay, and new rows are reported and installed as soon as
  * there is room.
  */
-import { getOrInsert } from '../../../proto/maps.ts';
 import type { Dataplane, TableChange } from '../../datapath/dataplane/dataplane.ts';
 
 /** A service row of the packet core: one virtual IP with its backends. */
@@ -114,7 +113,7 @@ export class ServiceRows {
     for (const service of spare) {
       backends += service.backends.length;
       if (services.size >= this.#options.servicesMax || backends > this.#options.backendsMax) break;
-      getOrInsert(services, keyOf(service), () => service);
+      services.getOrInsertComputed(keyOf(service), () => service);
     }
     this.#leftOut = [];
     // Rows are removed first, to make room for new ones.

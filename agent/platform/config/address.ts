@@ -7,7 +7,7 @@
 import { isIPv4, isIPv6 } from 'node:net';
 import ipaddr from 'ipaddr.js';
 import { formatIp, ipToBytes } from '../../../proto/address.ts';
-import { dropOldest, getOrInsert } from '../../../proto/maps.ts';
+import { dropOldest } from '../../../proto/maps.ts';
 import { canonicalCidr } from '../../../proto/prefix.ts';
 
 export function canonicalIp(text: string): string | undefined {
@@ -43,7 +43,7 @@ const PRIVATE_IPS_MAX = 8_192;
 /** Whether the address is valid only within a private network or a VPN. */
 export function isPrivateIp(ip: string): boolean {
   dropOldest(privateIps, PRIVATE_IPS_MAX);
-  return getOrInsert(privateIps, ip, () => PRIVATE_KINDS.has(ipKind(ip)));
+  return privateIps.getOrInsertComputed(ip, () => PRIVATE_KINDS.has(ipKind(ip)));
 }
 
 /** Lower-case with colons; undefined unless it is a unicast MAC address. */

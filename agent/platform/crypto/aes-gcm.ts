@@ -1,6 +1,5 @@
 import { createHash, createSecretKey, hkdfSync } from 'node:crypto';
 import type { KeyObject } from 'node:crypto';
-import { getOrInsert } from '../../../proto/maps.ts';
 import type { SecretKey } from '../../../proto/secret-key.ts';
 import type { Aead } from '../../../proto/memberlist/encrypted-block.ts';
 import { gcmDecrypt, gcmEncrypt } from './gcm.ts';
@@ -44,7 +43,7 @@ export function hkdf(secret: Uint8Array, info: string, lengthBytes: number): Uin
 }
 
 function prepare(key: SecretKey): Prepared {
-  return getOrInsert(prepared, key, () => ({
+  return prepared.getOrInsertComputed(key, () => ({
     algorithm: ALGORITHM[key.bits]!,
     key: createSecretKey(key.reveal()),
   }));

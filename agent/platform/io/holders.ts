@@ -13,7 +13,7 @@ export interface Holder {
 
 /** Processes with an open descriptor on the TAP `name`, in this network namespace. */
 export function tapHolders(name: string): Holder[] {
-  const line = new RegExp(`^iff:\\t${escapeRegExp(name)}$`, 'm'); // a line in the fdinfo of a tun descriptor
+  const line = new RegExp(`^iff:\\t${RegExp.escape(name)}$`, 'm'); // a line in the fdinfo of a tun descriptor
   const namespace = networkNamespace('self');
   return processes().filter(
     (holder) =>
@@ -72,10 +72,6 @@ function processes(): Holder[] {
 
 function networkNamespace(pid: number | 'self'): string {
   return target(`/proc/${pid}/ns/net`);
-}
-
-function escapeRegExp(literal: string): string {
-  return literal.replaceAll(/[.*+?^${}()|[\]\\]/g, String.raw`\$&`);
 }
 
 // A process may exit between two reads, and some processes are not readable. Both cases give an empty result.

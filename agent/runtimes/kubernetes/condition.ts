@@ -9,7 +9,6 @@
  * is therefore accepted from any writer. An outage is written again whenever another writer has cleared it.
  */
 import { Backoff } from '../../../proto/backoff.ts';
-import { getOrInsert } from '../../../proto/maps.ts';
 import { CAUSE } from '../../platform/base/findings/causes.ts';
 import { wallMs } from '../../platform/base/clock.ts';
 import { findingOf } from '../../platform/base/findings/finding.ts';
@@ -232,7 +231,7 @@ export class AbsentDaemons {
   async #reportAbsence(now: number, name: string, node: KubernetesNode): Promise<void> {
     const { status, reason = '' } = node.condition ?? {};
     if (status !== 'False') return;
-    const absence = getOrInsert(this.#absences, name, (): Absence => ({
+    const absence = this.#absences.getOrInsertComputed(name, (): Absence => ({
       writes: new Backoff(REWRITE_MS.min, REWRITE_MS.max),
     }));
     if (reason === UP.reason && absence.replaced !== undefined) {

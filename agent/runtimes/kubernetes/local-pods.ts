@@ -4,7 +4,6 @@
  * A Pod's status lags behind the runtime's calls of the plugin. A Pod whose endpoint was removed may
  * therefore have ended. But a Pod that shows an address before it ever had an endpoint has bypassed overlayd.
  */
-import { getOrInsert } from '../../../proto/maps.ts';
 import type { Endpoint } from '../../overlay/endpoints/endpoint.ts';
 import type { Endpoints } from '../../overlay/endpoints/endpoints.ts';
 import { ignoredKeysFinding } from '../../overlay/endpoints/label-keys.ts';
@@ -127,7 +126,7 @@ export class LocalPods {
     const { endpoints, now } = this.#parts;
     // The mirror of a static pod may appear long after its endpoint.
     const isAttached = (): boolean => endpoints.list().some((endpoint) => podIdOf(endpoint) === id);
-    return getOrInsert(this.#histories, id, () => ({
+    return this.#histories.getOrInsertComputed(id, () => ({
       seenMs: now(),
       isNew: this.#isExpected && !isAttached(),
     }));

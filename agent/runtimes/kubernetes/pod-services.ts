@@ -2,7 +2,6 @@
  * Tells the flow log which addresses kube-proxy translates to pods. A client's port reports such a connection
  * twice: first with the Service's address, and again with the backend, after DNAT has sent the packet back.
  */
-import { getOrInsert, grouped } from '../../../proto/maps.ts';
 import { matcherOf } from './policy/blocks.ts';
 import { objectsOf } from './policy/cluster-objects.ts';
 import type { ClusterObjects } from './policy/cluster-objects.ts';
@@ -44,11 +43,11 @@ export class PodServices {
     ));
     const at = (host: string): string | undefined => serviceAt.get(`${host} ${protocol} ${port}`);
     const name = at(address) ?? (isNode ? at(ANY_NODE) : undefined);
-    return name !== undefined && getOrInsert(this.#hasOnlyPods, name, () => this.#checkBackends(name));
+    return name !== undefined && this.#hasOnlyPods.getOrInsertComputed(name, () => this.#checkBackends(name));
   }
 
   #checkBackends(name: string): boolean {
-    this.#slicesOf ??= grouped(objectsOf(this.#collections.endpointslices), ({ namespace, service }) =>
+    this.#slicesOf ??= Map.groupBy(objectsOf(this.#collections.endpointslices), ({ namespace, service }) =>
       nameOf({ namespace, name: service }),
     );
     const backends = this.#slicesOf.get(name)?.flatMap(({ endpoints }) => endpoints) ?? [];

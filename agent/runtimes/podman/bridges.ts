@@ -11,7 +11,6 @@ import { readFileSync, readdirSync, statSync, watch } from 'node:fs';
 import type { FSWatcher } from 'node:fs';
 import { join } from 'node:path';
 import { z } from 'zod';
-import { getOrInsert } from '../../../proto/maps.ts';
 import type { NamedNetwork } from '../../../proto/names/lookup.ts';
 import { canonicalIp } from '../../platform/config/address.ts';
 import { readLink } from '../../platform/io/netlink/links.ts';
@@ -154,7 +153,7 @@ function readDnsname(path: string): string {
   const servers = addresses.flatMap(({ ip, scope }) => (scope === SCOPE.universe ? ip : []));
   const ipsByNames = new Map<string, string[]>();
   for (const [, ip = '', names = ''] of readFileSync(path, 'utf8').matchAll(/^(\S+)\t(.+)\n/gm))
-    getOrInsert(ipsByNames, names.replaceAll('\t', ','), () => []).push(ip);
+    ipsByNames.getOrInsertComputed(names.replaceAll('\t', ','), () => []).push(ip);
   const lines = Array.from(ipsByNames, ([names, ips]) => `${names.split(',')[0]} ${ips.join()}  ${names}\n`);
   return `${servers.join()}\n${lines.join('')}`;
 }
@@ -176,7 +175,7 @@ function parseBridge(name: string, text: string, earlier: Bridge | undefined): B
   const byName = new Map<string, string[]>();
   const byIp = new Map<string, string | undefined>();
   for (const { ips, names } of entries.values()) {
-    for (const each of names) getOrInsert(byName, each.toLowerCase(), () => []).push(...ips);
+    for (const each of names) byName.getOrInsertComputed(each.toLowerCase(), () => []).push(...ips);
     for (const ip of ips) byIp.set(ip, names[0]);
   }
   return {

@@ -2,7 +2,6 @@
  * All logs that this host has, and an index from keys to the owners that claim them. Readers see only the
  * claims of visible owners (owners.ts) that may write them, and learn of changes through `takeChange`.
  */
-import { getOrInsert } from '../../maps.ts';
 import type { LogName } from '../../signing.ts';
 import { TABLE } from '../interface.ts';
 import type { Claim, StateChange, StateRecord, Table } from '../interface.ts';
@@ -212,7 +211,7 @@ export class Store {
   // Internals
 
   #scope(scope: number): Scope {
-    return getOrInsert(this.#scopes, scope, () => ({
+    return this.#scopes.getOrInsertComputed(scope, () => ({
       logs: new Map(),
       claimants: new Map(),
       root: undefined,
@@ -236,7 +235,7 @@ export class Store {
     const isLive = after !== undefined && !after.tombstone;
     const wasLive = before !== undefined && !before.tombstone;
     const record = (after ?? before)!;
-    const index = getOrInsert(scope.claimants, record.table, () => new Map());
+    const index = scope.claimants.getOrInsertComputed(record.table, () => new Map());
     if (isLive && !wasLive) addClaimant(index, id, log);
     if (!isLive && wasLive) dropClaimant(index, id, log);
     if (log.scope === 0 && record.table === TABLE.interest && isLive !== wasLive)

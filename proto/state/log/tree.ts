@@ -5,7 +5,6 @@
  * of its children, so the root equals the log's digest and a change costs three additions. Built when first
  * needed, then updated by `replace`.
  */
-import { getOrInsert } from '../../maps.ts';
 import type { LogRecord } from '../records/record.ts';
 import { recordHash, recordId } from '../records/record.ts';
 import type { TreeNode } from '../wire/tree-wire.ts';
@@ -35,7 +34,7 @@ export class HashTree {
     if (after !== undefined && !after.tombstone) {
       const leaf = leafOf(after);
       this.#add(leaf, recordHash(after));
-      getOrInsert(this.#leaves, leaf, () => new Map()).set(recordId(after.table, after.keyHex), after);
+      this.#leaves.getOrInsertComputed(leaf, () => new Map()).set(recordId(after.table, after.keyHex), after);
     }
   }
 

@@ -1,5 +1,4 @@
 /** Connects membership and replicated state, so that neither depends on the other. */
-import { getOrInsert } from '../../maps.ts';
 import type { SwimEvent, SwimNode } from '../../swim/interface.ts';
 import { decodeMeta } from '../../swim/meta.ts';
 import type { StateNode, StateTransmit } from '../interface.ts';
@@ -78,7 +77,7 @@ export function sendState(
     onSent(out);
     const isReliable = out.reliable || out.bytes.length > swim.userPacketBytes;
     if (isReliable) swim.sendUserReliable(now, to.addr, out.bytes);
-    else getOrInsert(datagrams, out.to, () => []).push(out.bytes);
+    else datagrams.getOrInsertComputed(out.to, () => []).push(out.bytes);
   }
   for (const [name, messages] of datagrams) swim.sendUser(now, swim.member(name)!.addr, ...messages);
   swim.setBans(now, state.bans());

@@ -8,7 +8,6 @@
  */
 import { isLeaveRecord } from '../log/leave-records.ts';
 import { recordsOf } from '../records/block.ts';
-import { getOrInsert } from '../../maps.ts';
 import type { Counters } from '../../counters.ts';
 import type { Update } from '../wire/messages.ts';
 import { endOf } from '../wire/messages.ts';
@@ -53,7 +52,7 @@ export class Epidemic {
 
   spread(now: number, update: Update, bytes: Uint8Array, isOwn: boolean): void {
     const { scope, owner, epoch, from } = update;
-    const queue = getOrInsert(this.#rumours, scope, () => new Map());
+    const queue = this.#rumours.getOrInsertComputed(scope, () => new Map());
     if (!isOwn && queue.size >= QUEUED_MAX) {
       this.#counters.add('drop:relay');
       this.onOverflow(now, scope);

@@ -12,7 +12,6 @@
  * of 200 simulated clusters. A forged acknowledgement only prevents these repetitions, not the repair through
  * digests.
  */
-import { getOrInsert } from '../../maps.ts';
 import type { Update } from '../wire/messages.ts';
 import { packHeads } from '../wire/messages.ts';
 import type { Outbox } from '../sending/outbox.ts';
@@ -99,7 +98,7 @@ export class Heads {
 
   announceTo(now: number, peer: string, log: OwnerLog | undefined): void {
     if (log === undefined || log.have === 0) return;
-    getOrInsert(this.#announcements, peer, () => new Set()).add(log);
+    this.#announcements.getOrInsertComputed(peer, () => new Set()).add(log);
     this.#announceMs = Math.min(this.#announceMs, now + ANNOUNCE_MS);
   }
 
@@ -130,7 +129,7 @@ export class Heads {
     this.#nextMs = Infinity;
     for (const [log, changed] of this.#changed) {
       if (changed.atMs <= now) {
-        getOrInsert(due, log.scope, () => new Map()).set(log, changed);
+        due.getOrInsertComputed(log.scope, () => new Map()).set(log, changed);
         changed.atMs = this.#dueMs(now, log, changed.sinceMs, changed.isOwn);
         if (changed.atMs >= changed.sinceMs + FOR_MS + INTERVAL_MS) this.#changed.delete(log);
       }
@@ -160,7 +159,7 @@ export class Heads {
       const bytes = update && now - sinceMs < INTERVAL_MS ? this.#targets.encodeDirect(update) : undefined;
       for (const peer of waiting) {
         if (bytes !== undefined) this.#outbox.send(URGENCY.own, peer, bytes, false);
-        else getOrInsert(headsFor, peer, () => []).push(log);
+        else headsFor.getOrInsertComputed(peer, () => []).push(log);
       }
     }
     for (const [peer, behind] of headsFor) this.#sendHeads([peer], behind);
@@ -169,7 +168,7 @@ export class Heads {
   #acknowledge(): void {
     this.#ackMs = Infinity;
     const byOwner = new Map<string, OwnerLog[]>();
-    for (const log of this.#acks) getOrInsert(byOwner, log.owner, () => []).push(log);
+    for (const log of this.#acks) byOwner.getOrInsertComputed(log.owner, () => []).push(log);
     this.#acks.clear();
     for (const [owner, logs] of byOwner) this.#sendHeads([owner], logs);
   }

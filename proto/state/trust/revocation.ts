@@ -18,7 +18,6 @@
 import type { Address } from '../../env.ts';
 import { bytesToIp, ipToBytes } from '../../address.ts';
 import { ByteReader, ByteWriter, WireError, encodeText, fromHex, toHex } from '../../bytes.ts';
-import { getOrInsert } from '../../maps.ts';
 import type { Signer, Verifier } from '../../signing.ts';
 import { KEY_BYTES, SIGNATURE_BYTES } from '../../signing.ts';
 import { NO_NETWORKS, readGrant, writeGrant } from '../grant.ts';
@@ -68,7 +67,7 @@ const encodings = new WeakMap<Revocation, string>();
  * revocations.
  */
 export const revocationHex = (revocation: Revocation): string =>
-  getOrInsert(encodings, revocation, () => toHex(revocation.bytes));
+  encodings.getOrInsertComputed(revocation, () => toHex(revocation.bytes));
 
 /** Whether the key is void while this revocation is in force. */
 export const excludes = ({ action }: Pick<Revocation, 'action'>): boolean =>

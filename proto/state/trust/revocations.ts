@@ -14,7 +14,6 @@
 import { nextStamp } from '../../stamp.ts';
 import type { Banned } from '../../swim/interface.ts';
 import { WireError, toHex } from '../../bytes.ts';
-import { getOrInsert } from '../../maps.ts';
 import type { Counters } from '../../counters.ts';
 import type { Identities } from './identities.ts';
 import { TABLE } from '../interface.ts';
@@ -428,7 +427,7 @@ export class Revocations {
   }
 
   #open(bytes: Uint8Array): Revocation | undefined {
-    return getOrInsert(this.#opened, bytes, () => ({ revocation: this.#tryOpen(bytes) })).revocation;
+    return this.#opened.getOrInsertComputed(bytes, () => ({ revocation: this.#tryOpen(bytes) })).revocation;
   }
 
   #tryOpen(bytes: Uint8Array): Revocation | undefined {
@@ -461,12 +460,11 @@ export class Revocations {
       if (!this.#opened.has(value) && !this.#mayOpen(now, log.owner)) continue;
       const revocation = this.#open(value);
       if (revocation === undefined || slotOf(revocation) !== keyHex) continue;
-      const id = getOrInsert(
-        this.#ids,
+      const id = this.#ids.getOrInsertComputed(
         revocation,
         () => `${keyHex} ${revocation.stamp} ${revocation.action} ${revocation.byKeyHex}`,
       );
-      getOrInsert(found, id, () => ({ revocation, carriers: new Set() })).carriers.add(log.owner);
+      found.getOrInsertComputed(id, () => ({ revocation, carriers: new Set() })).carriers.add(log.owner);
     }
     if (!hasAny) this.#logs.delete(log);
   }

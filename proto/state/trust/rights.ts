@@ -5,7 +5,6 @@
  * A grant names networks, and records name VNIs. A VNI is granted only if all networks that have it are, and
  * an unknown VNI is not.
  */
-import { getOrInsert } from '../../maps.ts';
 import { TABLE } from '../interface.ts';
 import type { MemberRights, NamedVni, Table } from '../interface.ts';
 import { vniOfKeyHex } from '../values/interest.ts';
@@ -68,7 +67,7 @@ export class Rights implements MemberRights {
   vnisOf(host: string): readonly number[] | undefined {
     const names = this.networksOf(host);
     if (names === undefined || names === 'all') return undefined;
-    return getOrInsert(this.#vnis, names, () => {
+    return this.#vnis.getOrInsertComputed(names, () => {
       const vnis = new Set(this.#networks.map(({ vni }) => vni));
       for (const { name, vni } of this.#networks) if (!includesNetwork(names, name)) vnis.delete(vni);
       return [...vnis].sort((a, b) => a - b).slice(0, GRANTED_MAX);

@@ -9,7 +9,6 @@ import { EnrolmentError } from '../../../proto/enrolment/interface.ts';
 import { decodeMessage, encodeMessage } from '../../../proto/enrolment/messages.ts';
 import { memberPsk, parseToken, tokenPsk } from '../../../proto/enrolment/token.ts';
 import { encodeSurvey } from '../../../proto/networks/admission.ts';
-import { getOrInsert } from '../../../proto/maps.ts';
 import { isSameBytes } from '../../../proto/signing.ts';
 import { ENROLMENT_MAGIC } from '../../../proto/swim/enrolment-streams.ts';
 import { concat } from '../../../proto/tunnel/crypto.ts';
@@ -168,7 +167,7 @@ class Scene {
   #select(name: Name): HostileMember {
     const start = (): HostileMember =>
       new HostileMember(this.#sim, name, ipOf(name), [...this.#psks.values()]);
-    this.#current = getOrInsert(this.#others, name, start);
+    this.#current = this.#others.getOrInsertComputed(name, start);
     return this.#current;
   }
 

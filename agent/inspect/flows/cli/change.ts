@@ -1,5 +1,4 @@
 /** Prints the result of `overlayd policy apply` and `rm`. */
-import { getOrInsert } from '../../../../proto/maps.ts';
 import { POLICY_LABELS } from '../../../../proto/policy/rules.ts';
 import type { ClientOptions } from '../../../platform/cli/client-command.ts';
 import type { CliContext } from '../../../platform/cli/context.ts';
@@ -56,7 +55,7 @@ function openingTexts(opened: readonly Opening[]): string[] {
   const containers = new Map<string, string[]>();
   for (const { container, host, direction, isUnrestricted, rules } of opened) {
     const how = `${direction === 'in' ? 'from' : 'to'} ${isUnrestricted ? 'everything' : rules.join(', ')}`;
-    getOrInsert(containers, how, () => []).push(`${container} (${host})`);
+    containers.getOrInsertComputed(how, () => []).push(`${container} (${host})`);
   }
   return Array.from(containers, ([how, names]) => `${names.join(', ')}: ${how}`);
 }

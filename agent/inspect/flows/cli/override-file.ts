@@ -3,7 +3,6 @@
  * suggestion, the entries that are no Compose services are under a key that Compose ignores.
  */
 import { Document } from 'yaml';
-import { getOrInsert } from '../../../../proto/maps.ts';
 import { POLICY_LABELS, POLICY_LISTS } from '../../../../proto/policy/rules.ts';
 import { listed } from '../../../platform/base/findings/limits.ts';
 import { printable } from '../../../platform/cli/output.ts';
@@ -29,10 +28,9 @@ export function overrideFile(suggestion: Suggestion): string {
     const name = oneLine(rules.name ?? rules.workload);
     if (rules.runtime === 'compose') services.set(name, { labels: new Map(settingsOf(rules, ', ')) });
     else
-      getOrInsert(others, oneLine(rules.runtime), () => new Map<string, unknown>()).set(
-        name,
-        optionsOf(rules, suggestion.network),
-      );
+      others
+        .getOrInsertComputed(oneLine(rules.runtime), () => new Map<string, unknown>())
+        .set(name, optionsOf(rules, suggestion.network));
   }
   if (suggestion.stored?.length) others.set('stored', servicesOf(suggestion.stored));
   const own = suggestion.workloads.flatMap(({ name, workload, own: lists }) =>

@@ -3,7 +3,6 @@
  * nftables and of legacy iptables, so overlayd's own ACCEPT rules cannot overrule such a chain.
  */
 import { ipToBytes } from '../../../../proto/address.ts';
-import { getOrInsert } from '../../../../proto/maps.ts';
 import { NFT_HOOK, nftChains, nftGeneration, nftRules } from '../../../platform/io/netfilter/nft-ruleset.ts';
 import type { NftChain, NftRule } from '../../../platform/io/netfilter/nft-ruleset.ts';
 import { legacyChainName, legacyRule, legacyTables } from '../../../platform/io/netfilter/xtables.ts';
@@ -141,7 +140,7 @@ export class ForeignChains {
   *#steps(table: NftChain, chain: string, probe: Probe): Iterable<Step> {
     if (REFUSAL_CHAINS.test(chain)) return;
     const key = `${table.family} ${table.table} ${chain}`;
-    for (const rule of getOrInsert(this.#rules, key, () => nftRules(table, chain))) {
+    for (const rule of this.#rules.getOrInsertComputed(key, () => nftRules(table, chain))) {
       const step = evaluateRule(table, rule, probe);
       if (step !== undefined) yield step;
     }

@@ -2,7 +2,6 @@
  * Findings about firewall chains and routing rules of other programs that cut containers off. The kernel is
  * only asked how it would treat a packet; none is sent.
  */
-import { getOrInsert } from '../../../../proto/maps.ts';
 import { firstAddress } from '../../../../proto/prefix.ts';
 import { limited } from '../../../platform/base/findings/finding.ts';
 import type { Finding } from '../../../platform/base/findings/finding.ts';
@@ -117,7 +116,7 @@ function byFix(
 ): Finding[] {
   const groups = new Map<string, { blocker: Blocker; names: Set<string> }>();
   for (const { name, blocker, fix } of blocked)
-    getOrInsert(groups, fix, () => ({ blocker, names: new Set<string>() })).names.add(name);
+    groups.getOrInsertComputed(fix, () => ({ blocker, names: new Set<string>() })).names.add(name);
   return limited(
     Array.from(groups, ([cure, { blocker, names }]) => ({
       check,

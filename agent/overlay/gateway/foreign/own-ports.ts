@@ -5,7 +5,6 @@
  * unknown, so a rule for some sources counts as open. The advice is limited to one source wherever the
  * firewall already tells sources or interfaces apart, and in a cluster that any machine could join.
  */
-import { getOrInsert } from '../../../../proto/maps.ts';
 import { isStandIn } from '../../../../proto/stand-in.ts';
 import type { Member } from '../../../../proto/swim/interface.ts';
 import { decodeMeta } from '../../../../proto/swim/meta.ts';
@@ -107,7 +106,7 @@ export function ownPortFindings(facts: OwnPortsFacts): Finding[] {
       openingAdvice(blocker, { from: path.from, source, ports: closed, fitsProfile }),
       ...(path.name === undefined ? remarksWithoutPeers(source !== undefined, other) : []),
     ].join(' ');
-    const group = getOrInsert(groups, fix, () => ({ path, closed, blocker, names: [] }));
+    const group = groups.getOrInsertComputed(fix, () => ({ path, closed, blocker, names: [] }));
     if (path.name !== undefined) group.names.push(path.name);
   }
   return limited(Array.from(groups, ([cure, group]) => ({ ...findingOf(group, facts.isInviting), cure })));

@@ -6,7 +6,6 @@
  * during the handover from version 0.7.0. Its route lets all later packets pass the filter, so the container
  * can renew the route for ever.
  */
-import { grouped } from '../../../../proto/maps.ts';
 import { cidrContains, lengthOf } from '../../../../proto/prefix.ts';
 import type { Finding } from '../../../platform/base/findings/finding.ts';
 import { listed } from '../../../platform/base/findings/limits.ts';
@@ -24,11 +23,11 @@ const PREFIXES_PER_FIX = 8;
 
 /** Throws OverlaydError. */
 export function checkLearntRoutes(): Finding[] {
-  const addresses = grouped(
+  const addresses = Map.groupBy(
     rtnetlink.addresses().filter(({ family }) => family === 6),
     ({ device }) => device,
   );
-  const routes = grouped(
+  const routes = Map.groupBy(
     rtnetlink.routes().filter(({ family }) => family === 6),
     ({ device }) => device,
   );

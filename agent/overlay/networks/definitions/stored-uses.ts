@@ -3,7 +3,6 @@
  * still run its containers, so its uses count against removing or renumbering a network.
  */
 import { z } from 'zod';
-import { getOrInsert } from '../../../../proto/maps.ts';
 import type { HostUse } from '../../../../proto/networks/resolve.ts';
 import type { Log } from '../../../platform/base/log.ts';
 import { CoalescedTask } from '../../../platform/base/serial-queue.ts';
@@ -128,15 +127,17 @@ export class StoredUses {
     const byHost = new Map<string, StoredHost['uses']>();
     for (const { id, isReading, owner, vni, isAttached, endpoints, names, isRounded } of uses)
       if (id !== undefined && isReading !== true)
-        getOrInsert(byHost, owner, () => []).push({
-          id,
-          owner,
-          vni,
-          isAttached,
-          endpoints,
-          names,
-          ...(isRounded === true && { isRounded }),
-        });
+        byHost
+          .getOrInsertComputed(owner, () => [])
+          .push({
+            id,
+            owner,
+            vni,
+            isAttached,
+            endpoints,
+            names,
+            ...(isRounded === true && { isRounded }),
+          });
     return this.#others.present().flatMap((name) => {
       const key = this.#others.keyOf(name);
       const capabilities = this.#others.capabilitiesOf(name) ?? this.capabilitiesOf(name);

@@ -4,7 +4,6 @@
  * endpoint (agent/overlay/endpoints). A Kubernetes Node always uses the network of its pods, because it
  * forwards connections to Services even without a pod.
  */
-import { getOrInsert } from '../../../../proto/maps.ts';
 import { vniResolverOf } from '../../../../proto/networks/vni-resolver.ts';
 import { Signal, unwatchAll, watchBatched } from '../../../platform/base/signal.ts';
 import type { Unwatch, Watchable } from '../../../platform/base/signal.ts';
@@ -281,7 +280,7 @@ export class LocalNetworks implements Networks {
     }
 
     const network = this.#join(definition);
-    getOrInsert(this.#users, network.index, () => new Set()).add(user);
+    this.#users.getOrInsertComputed(network.index, () => new Set()).add(user);
     return network;
   }
 

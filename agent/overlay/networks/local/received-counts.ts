@@ -2,7 +2,6 @@
  * Finds the exact numbers behind rounded interest records without asking another host. That is possible for
  * this host's own endpoints, and on a network whose endpoint records this host receives.
  */
-import { getOrInsert } from '../../../../proto/maps.ts';
 import type { ResolvedNetwork } from '../../../../proto/networks/resolve.ts';
 import { INTEREST_NAMES_MAX } from '../../../../proto/state/values/interest.ts';
 import type { EndpointEntry, ForwardingView } from '../../../../proto/view/forwarding.ts';
@@ -45,7 +44,7 @@ export class ReceivedCounts {
 
     const { vni } = network.value;
     const byHost = new Map<string, EndpointEntry[]>();
-    for (const entry of view.endpoints(vni)) getOrInsert(byHost, entry.owner, () => []).push(entry);
+    for (const entry of view.endpoints(vni)) byHost.getOrInsertComputed(entry.owner, () => []).push(entry);
 
     for (const use of rounded.filter((each) => each.vni === vni && each.owner !== self)) {
       const entries = (byHost.get(use.owner) ?? []).filter(({ mac }) => mac !== use.tapMac);

@@ -3,7 +3,6 @@
  * routing rules, which agent/overlay/gateway/foreign examines.
  */
 import { readFileSync } from 'node:fs';
-import { getOrInsert } from '../../../../proto/maps.ts';
 import { HOST_LINK } from '../../../platform/config/defaults.ts';
 import { linkName } from '../../../platform/io/netlink/links.ts';
 import { attributeMap, hostU32 } from '../../../platform/io/netlink/netlink.ts';
@@ -65,7 +64,7 @@ export function ipv6DefaultDevices(read = (path: string): string => readFileSync
 
 function mainRoutes(): LocalRoute[] {
   const names = new Map<number, string>();
-  const nameOf = (index: number): string => getOrInsert(names, index, () => linkName(index) ?? '*');
+  const nameOf = (index: number): string => names.getOrInsertComputed(index, () => linkName(index) ?? '*');
   const isWanted = (body: Uint8Array): boolean =>
     body[RTMSG.table] === MAIN_TABLE && Object.hasOwn(ANY_ADDRESS, body[RTMSG.family]!);
   try {

@@ -5,7 +5,6 @@
  * The number is remembered after the host has stopped tracking the network. Otherwise the network would seem
  * small again, and would be tracked and dropped in turn.
  */
-import { getOrInsert } from '../../../../proto/maps.ts';
 import type { HostUse } from '../../../../proto/networks/resolve.ts';
 import { ROUNDING_MAX } from '../../../../proto/state/values/interest.ts';
 import { ENTRY_SHARE, TRACKED_ENDPOINTS_MAX } from './routing.ts';
@@ -29,7 +28,7 @@ export class UncountedEndpoints {
     if (announcedIn(uses) + mostOmittedIn(uses) <= TRACKED_ENDPOINTS_MAX * ENTRY_SHARE) return uses;
 
     const byVni = new Map<number, HostUse[]>();
-    for (const use of uses) getOrInsert(byVni, use.vni, () => []).push(use);
+    for (const use of uses) byVni.getOrInsertComputed(use.vni, () => []).push(use);
 
     const added: Count[] = [];
     for (const [vni, ofNetwork] of byVni) {

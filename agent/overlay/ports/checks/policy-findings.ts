@@ -3,7 +3,6 @@
  * may expect.
  */
 import { builtInSetOf } from '../../../../proto/policy/compile.ts';
-import { getOrInsert } from '../../../../proto/maps.ts';
 import { coversPort } from '../../../../proto/policy/match.ts';
 import type { PolicyRule } from '../../../../proto/policy/rows.ts';
 import { formatRule } from '../../../../proto/policy/rules.ts';
@@ -33,7 +32,7 @@ export function policyFindings(
   const meshPortsAt = new Map<string, Port[]>();
   for (const { protocol, hostPort, network, backends } of meshPorts.values())
     for (const { ip, port } of backends.values())
-      getOrInsert(meshPortsAt, `${network.name} ${ip}`, () => []).push({ protocol, hostPort, port });
+      meshPortsAt.getOrInsertComputed(`${network.name} ${ip}`, () => []).push({ protocol, hostPort, port });
 
   const findings = restricted.flatMap(({ endpoint, network, mode, ingress }) => {
     const mesh = endpoint.ips.flatMap((ip) => meshPortsAt.get(`${network.name} ${ip}`) ?? []);

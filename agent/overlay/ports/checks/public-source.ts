@@ -2,7 +2,6 @@
  * Finds the networks whose containers see a reverse proxy on this host with a public address. Many
  * applications believe the header X-Forwarded-For only from private addresses, such as a bridge's gateway.
  */
-import { getOrInsert } from '../../../../proto/maps.ts';
 import { limited } from '../../../platform/base/findings/finding.ts';
 import type { Finding } from '../../../platform/base/findings/finding.ts';
 import { listed } from '../../../platform/base/findings/limits.ts';
@@ -44,7 +43,11 @@ export function publicSourceFindings(facts: PublicSourceFacts): Finding[] {
 
       const source = facts.sourceTowards(targetIp({ ips, port: port.port }, ipFamily(hostIp)));
       if (source === undefined || isPrivateIp(source)) continue;
-      const affected = getOrInsert(byName, network.name, () => ({ network, source, ports: new Set() }));
+      const affected = byName.getOrInsertComputed(network.name, () => ({
+        network,
+        source,
+        ports: new Set(),
+      }));
       affected.ports.add(keyOfPort(port));
     }
   }

@@ -7,7 +7,6 @@
  * loopback address, for containers, which count as `host` at a published port, and for mesh ports, whose
  * backend is not known yet.
  */
-import { getOrInsert } from '../../../../proto/maps.ts';
 import { PrefixSet, coversPort, hasPeer } from '../../../../proto/policy/match.ts';
 import type { PolicyRule, SetMember } from '../../../../proto/policy/rows.ts';
 import type { PolicyEnforcer } from '../../policy/interface.ts';
@@ -40,7 +39,7 @@ export function clientRulesOf(policy: Pick<PolicyEnforcer, 'list' | 'members'>):
     // A member with an owner is a container, and never matches a client from outside.
     for (const { peer } of rows.ingress)
       if ('set' in peer)
-        getOrInsert(sets, peer.set, () =>
+        sets.getOrInsertComputed(peer.set, () =>
           policy.members(peer.set).filter(({ owner }) => owner === undefined),
         );
   }

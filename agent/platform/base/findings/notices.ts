@@ -5,7 +5,7 @@
  * Such a finding ends as soon as its cause is known to be gone. Where only silence shows that, the finding
  * first becomes a note that says when the event was last seen, and then expires.
  */
-import { getOrInsert, setNewest } from '../../../../proto/maps.ts';
+import { setNewest } from '../../../../proto/maps.ts';
 import type { Check } from './checks.ts';
 import type { Finding } from './finding.ts';
 
@@ -33,7 +33,7 @@ export class Notices {
 
   /** Repeating a notice refreshes it. When there are too many, the oldest is dropped. */
   note(now: number, finding: Finding, options: NoticeOptions = {}): void {
-    const ofCheck = getOrInsert(this.#notices, finding.check, () => new Map<string, Notice>());
+    const ofCheck = this.#notices.getOrInsertComputed(finding.check, () => new Map<string, Notice>());
     setNewest(ofCheck, finding.what, { ...options, finding, atMs: now }, NOTICES_MAX);
   }
 

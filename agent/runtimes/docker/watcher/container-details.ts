@@ -6,7 +6,6 @@
  * Docker answers only when a container has started, so nothing waits for this: `inspected` signals the
  * result.
  */
-import { getOrInsert } from '../../../../proto/maps.ts';
 import type { EndpointPolicy } from '../../../../proto/policy/declared.ts';
 import { ENDPOINT_NAME_MAX_BYTES } from '../../../../proto/state/values/endpoint.ts';
 import { logFinding } from '../../../platform/base/findings/finding.ts';
@@ -346,7 +345,7 @@ export class ContainerDetails {
   #updateRunning(): void {
     const cache = new Map<string, NamesOnNetwork>();
     const namesOn = (network: string): NamesOnNetwork =>
-      getOrInsert(cache, network, () => this.#namesOn(network));
+      cache.getOrInsertComputed(network, () => this.#namesOn(network));
     const running = new Map<string, RunningContainer>();
     for (const [id, watched] of this.#containers) {
       const { name, attached, details, run } = watched;

@@ -8,7 +8,6 @@
  * that fails is repeated.
  */
 import { isDeepStrictEqual } from 'node:util';
-import { getOrInsert } from '../../../../proto/maps.ts';
 import { addressOf } from '../../../../proto/prefix.ts';
 import { ENDPOINT_NAME_MAX_BYTES } from '../../../../proto/state/values/endpoint.ts';
 import { limited } from '../../../platform/base/findings/finding.ts';
@@ -240,7 +239,7 @@ export class DockerWatcher implements EventListener {
           interfaces: new Map(),
         });
         const listed = { id, mac: known.mac, ips: known.ips, name: known.workload?.name ?? '' };
-        getOrInsert(this.#watched, dockerNetwork, empty).interfaces.set(container, listed);
+        this.#watched.getOrInsertComputed(dockerNetwork, empty).interfaces.set(container, listed);
       }
     }
     this.#details.restore(containers);

@@ -1,5 +1,4 @@
 /** Answers the compiler's questions about one state of the cluster. Each index is built at its first use. */
-import { getOrInsert, grouped } from '../../../../proto/maps.ts';
 import { matcherOf } from './blocks.ts';
 import type { Address } from './blocks.ts';
 import { nameOf } from './network-policy.ts';
@@ -63,7 +62,7 @@ export class ClusterIndex {
 
   /** The policies that select a pod, sorted by name. */
   policiesOf({ namespace, labels }: Pod): NetworkPolicy[] {
-    this.#policiesByNamespace ??= grouped(this.state.policies, (policy) => policy.namespace);
+    this.#policiesByNamespace ??= Map.groupBy(this.state.policies, (policy) => policy.namespace);
     return (this.#policiesByNamespace.get(namespace) ?? [])
       .filter(({ selector }) => matches(selector, labels))
       .sort((a, b) => (a.name < b.name ? -1 : 1));
@@ -76,8 +75,11 @@ export class ClusterIndex {
   }
 
   podsOf(peer: PodPeer): readonly Pod[] {
-    const byNamespace = (this.#podsByNamespace ??= grouped(this.state.pods, ({ namespace }) => namespace));
-    return getOrInsert(this.#selected, JSON.stringify(peer), () =>
+    const byNamespace = (this.#podsByNamespace ??= Map.groupBy(
+      this.state.pods,
+      ({ namespace }) => namespace,
+    ));
+    return this.#selected.getOrInsertComputed(JSON.stringify(peer), () =>
       this.namespacesOf(peer).flatMap(
         (name) => byNamespace.get(name)?.filter(({ labels }) => matches(peer.pods, labels)) ?? [],
       ),
@@ -94,7 +96,7 @@ function backendsOf({ pods, services, slices, subnets }: ClusterState): Backends
   const podAt = new Map<string, Pod | undefined>();
   // While two pods report one address, the address counts as neither's.
   for (const pod of pods) for (const { ip } of pod.addresses) podAt.set(ip, podAt.has(ip) ? undefined : pod);
-  const slicesOf = grouped(slices, ({ namespace, service }) => nameOf({ namespace, name: service }));
+  const slicesOf = Map.groupBy(slices, ({ namespace, service }) => nameOf({ namespace, name: service }));
   const all: Backend[] = [];
   for (const service of services) {
     for (const { name, protocol, port, nodePort } of service.ports) {
@@ -121,7 +123,7 @@ function backendsOf({ pods, services, slices, subnets }: ClusterState): Backends
   const leaving = new Set(all.filter(({ isOutside }) => isOutside).map(({ frontend }) => frontend.service));
   return {
     all,
-    ofPod: grouped(
+    ofPod: Map.groupBy(
       all.filter(({ pod }) => pod !== undefined),
       ({ pod }) => pod!,
     ),

@@ -5,7 +5,6 @@
  * The result does not depend on the order of the objects, so a new list from the API server changes no rule
  * and no set.
  */
-import { getOrInsert, grouped } from '../../../../proto/maps.ts';
 import { THIS_HOST } from '../../../../proto/policy/declared.ts';
 import type { CompiledRules } from '../../../../proto/policy/declared.ts';
 import { PORT_RULES_MAX } from '../../../../proto/policy/rows.ts';
@@ -77,7 +76,7 @@ class Compiler {
       policies.flatMap(({ rules }) => rules.in ?? []).flatMap((rule) => ingressRows(this.#index, rule, pod)),
     );
     const scope = outNames.join(' ');
-    const { own, derived } = getOrInsert(this.#egress, scope, () => {
+    const { own, derived } = this.#egress.getOrInsertComputed(scope, () => {
       const rules = policies.flatMap((policy) => policy.rules.out ?? []);
       return {
         own: distinct(rules.flatMap((rule) => egressRows(this.#index, rule))),
@@ -91,9 +90,9 @@ class Compiler {
     if (neededRows > POD_ROWS_MAX) return { neededRows, policies: policies.map(nameOf) };
 
     const ids = new Map<string, number>();
-    const idOf = (description: string): number => getOrInsert(ids, description, () => ids.size);
+    const idOf = (description: string): number => ids.getOrInsertComputed(description, () => ids.size);
     const ruleOf = ({ set, description, ...ports }: Row): PolicyRule => {
-      getOrInsert(this.sets, set.key, set.content);
+      this.sets.getOrInsertComputed(set.key, set.content);
       return { id: idOf(description), peer: { set: set.key }, ...ports };
     };
     const rules: CompiledRules = {
@@ -118,13 +117,15 @@ class Compiler {
 
   #namedRows(rule: NetworkPolicyRule): Row[] {
     const { description, ...content } = rule;
-    const rows = getOrInsert(this.#named, JSON.stringify(content), () => namedEgressRows(this.#index, rule));
+    const rows = this.#named.getOrInsertComputed(JSON.stringify(content), () =>
+      namedEgressRows(this.#index, rule),
+    );
     return rows.map((row) => ({ ...row, description }));
   }
 }
 
 /** Of equal rows, only the first can ever match. */
 function distinct(rows: readonly Row[]): Row[] {
-  const groups = grouped(rows, ({ set, protocol, ports }) => JSON.stringify([set.key, protocol, ports]));
+  const groups = Map.groupBy(rows, ({ set, protocol, ports }) => JSON.stringify([set.key, protocol, ports]));
   return Array.from(groups.values(), ([first]) => first!);
 }

@@ -7,7 +7,6 @@
  * is down, also across a restart, and for a pod that was deleted but still runs.
  */
 import { isDeepStrictEqual } from 'node:util';
-import { getOrInsert } from '../../../../proto/maps.ts';
 import { setsOf } from '../../../../proto/policy/compile.ts';
 import type { EndpointPolicy } from '../../../../proto/policy/declared.ts';
 import { everySeconds } from '../../../platform/base/beat.ts';
@@ -151,7 +150,7 @@ export class PodPolicies implements Feature, Pods {
     for (const endpoint of waiting) {
       const create = (): PodCheck =>
         new PodCheck(this.#options.objects, checkedPodOf(endpoint), () => this.#task.start());
-      getOrInsert(this.#checks, endpoint.id, create).poll(monotonicMs());
+      this.#checks.getOrInsertComputed(endpoint.id, create).poll(monotonicMs());
     }
   }
 

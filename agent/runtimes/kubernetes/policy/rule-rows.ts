@@ -1,6 +1,5 @@
 /** Turns one rule of a NetworkPolicy into rows, each with the address set of its peer. */
 import { createHash } from 'node:crypto';
-import { getOrInsert } from '../../../../proto/maps.ts';
 import type { PolicyRule, SetMember } from '../../../../proto/policy/rows.ts';
 import { matcherOf } from './blocks.ts';
 import type { Address, Block } from './blocks.ts';
@@ -164,7 +163,7 @@ function namedPortRows(
   const byNumber = new Map<number, { pods: string[]; members: SetMember[] }>();
   const contentsOf = (pod: Pod): { pods: string[]; members: SetMember[] }[] =>
     numbersOf(pod, protocol, name).map((number) =>
-      getOrInsert(byNumber, number, () => ({ pods: [], members: [] })),
+      byNumber.getOrInsertComputed(number, () => ({ pods: [], members: [] })),
     );
   const selected = isEverywhere(blocks) ? index.state.pods : peers.flatMap((peer) => index.podsOf(peer));
   for (const pod of new Set(selected)) for (const { pods } of contentsOf(pod)) pods.push(pod.id);

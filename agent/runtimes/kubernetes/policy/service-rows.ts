@@ -10,7 +10,6 @@
  * A running connection that is judged twice needs no row for its ClusterIP, so it outlives its backend's
  * place in the Service (`running` in proto/policy/rows.ts).
  */
-import { getOrInsert, grouped } from '../../../../proto/maps.ts';
 import { matcherOf } from './blocks.ts';
 import type { Backend, ClusterIndex, Frontend } from './cluster-index.ts';
 import { EVERYWHERE } from './network-policy.ts';
@@ -97,12 +96,13 @@ export class ServiceRows {
   ): Map<Frontend, { rule: NetworkPolicyRule; allowed: Set<Backend> }> {
     const reached = new Map<Frontend, { rule: NetworkPolicyRule; allowed: Set<Backend> }>();
     for (const rule of rules)
-      for (const backend of getOrInsert(
-        this.#allowed,
+      for (const backend of this.#allowed.getOrInsertComputed(
         JSON.stringify([rule.pods, rule.blocks, rule.ports]),
         () => this.#allowedBy(rule),
       ))
-        getOrInsert(reached, backend.frontend, () => ({ rule, allowed: new Set() })).allowed.add(backend);
+        reached
+          .getOrInsertComputed(backend.frontend, () => ({ rule, allowed: new Set() }))
+          .allowed.add(backend);
     return reached;
   }
 
@@ -122,7 +122,7 @@ export class ServiceRows {
  * highest port.
  */
 function rowsOf(openings: readonly Opening[], purpose: readonly string[], isExact: boolean): Row[] {
-  const groups = grouped(
+  const groups = Map.groupBy(
     openings.toSorted((a, b) => a.port - b.port),
     ({ rule, protocol, port }) => `${rule.description} ${protocol} ${isExact ? port : ''}`,
   );
