@@ -21,7 +21,7 @@ const CLIENT_FLAGS = [`--kubeconfig=${KUBECONFIG}`, '--leader-elect=false', '--s
 export async function startApi(node: KubernetesNode, etcdFlags: readonly string[] = []): Promise<string> {
   const token = randomUUID();
   const { privateKey } = generateKeyPairSync('ec', { namedCurve: 'P-256' });
-  node.writeFile(ACCOUNT_KEY, privateKey.export({ type: 'sec1', format: 'pem' }).toString());
+  node.writeFile(ACCOUNT_KEY, privateKey.export({ type: 'sec1', format: 'pem' }));
   node.writeFile(`${DIRECTORY}/tokens`, `${token},admin,1,system:masters\n`);
   startEtcd(node, etcdFlags);
   startApiServer(node);

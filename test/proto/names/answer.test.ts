@@ -130,5 +130,5 @@ void t.test('random input never throws, and every response is valid for its quer
         return !isError && verdict.length <= 512 && verdict[0] === message[0] && verdict[1] === message[1];
       }),
   );
-  test.doesNotThrow(() => assert(law, { seed: SEED, numRuns: 500 }), `seed ${SEED}`);
+  await test.resolves(assert(law, { seed: SEED, numRuns: 500 }), `seed ${SEED}`);
 });

@@ -93,6 +93,6 @@ void t.test('a damaged query never throws, and every response is well-formed', a
       return id === message.readUInt16BE() && (verdict.length <= 512 || hasOpt || transport === 'tcp');
     },
   );
-  test.doesNotThrow(() => assert(law, { seed: SEED, numRuns: 5_000 }), `seed ${SEED}`);
+  await test.resolves(assert(law, { seed: SEED, numRuns: 5_000 }), `seed ${SEED}`);
   test.equal(verdicts.size, 3, 'all verdicts occurred');
 });

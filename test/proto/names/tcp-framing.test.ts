@@ -18,7 +18,7 @@ void t.test('messages come out whole and in order, however the stream is split',
       [...sent],
     );
   });
-  test.doesNotThrow(() => assert(law, { seed: SEED, numRuns: 300 }), `seed ${SEED}`);
+  await test.resolves(assert(law, { seed: SEED, numRuns: 300 }), `seed ${SEED}`);
 });
 
 void t.test('a message above the limit is refused by its length alone', async (test) => {

@@ -73,7 +73,7 @@ void t.test('each option keeps its latest value on all hosts, including one with
         revision === hosts[0]!.made.revision,
     );
   });
-  test.doesNotThrow(() => assert(law, { seed: testSeed(), numRuns: 400 }));
+  await test.resolves(assert(law, { seed: testSeed(), numRuns: 400 }));
 });
 
 void t.test('the stricter mode wins between two updates without times', async (test) => {

@@ -54,7 +54,7 @@ void t.test('a removed network does not come back, whatever the order of records
     );
     return run(steps) === run(shuffled) && run(steps) === run([...steps, ...steps]);
   });
-  test.doesNotThrow(() => assert(law, { seed: testSeed() }));
+  await test.resolves(assert(law, { seed: testSeed() }));
 });
 
 void t.test('the numbers of networks and removals are limited, and removals expire', async (test) => {

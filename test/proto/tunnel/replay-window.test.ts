@@ -47,13 +47,13 @@ void t.test('edges of the window', (test) => {
   test.end();
 });
 
-void t.test('random sequences agree with a set of all counters', (test) => {
+void t.test('random sequences agree with a set of all counters', async () => {
   const step = oneof(
     { weight: 6, arbitrary: integer({ min: -40, max: 60 }) },
     { weight: 2, arbitrary: integer({ min: -WINDOW - 70, max: WINDOW + 70 }) },
     { weight: 1, arbitrary: integer({ min: -3 * WINDOW, max: 5 * WINDOW }) },
   );
-  assert(
+  await assert(
     property(array(step, { maxLength: 600 }), (steps) => {
       const window = new ReplayWindow();
       const slow = new Slow();
@@ -68,7 +68,6 @@ void t.test('random sequences agree with a set of all counters', (test) => {
     }),
     { seed: testSeed(), numRuns: 300 },
   );
-  test.end();
 });
 
 void t.test('no counter is refused the first time, in any order within the window', (test) => {

@@ -41,7 +41,7 @@ export function certificateFor(ips: readonly string[], options: CertificateOptio
     rsaBits === undefined
       ? generateKeyPairSync('ed25519')
       : generateKeyPairSync('rsa', { modulusLength: rsaBits });
-  const key = privateKey.export({ type: 'pkcs8', format: 'pem' }).toString();
+  const key = privateKey.export({ type: 'pkcs8', format: 'pem' });
   const ed25519 = sequence(oid('2b6570'));
   const addresses = ips.map((ip) => der(0x87, Buffer.from(ipaddr.parse(ip).toByteArray())));
   const extension =
