@@ -129,9 +129,15 @@ function invalidateNeighbour(entry: usize): void {
   invalidate(addressTag(neighbourNetwork(entry), load<u64>(entry), load<u64>(entry, 8)));
 }
 
+function isOnPort(entry: usize, port: u32): bool {
+  return neighbourIsLocal(entry) && neighbourPort(entry) == port;
+}
+
 /** Changes the MAC, flags and port of an existing entry. */
 export function neighbourSet(entry: usize, mac: u64, flags: u32, port: u32): void {
-  if (neighbourMac(entry) != mac) invalidateNeighbour(entry);
+  // A hairpin flow depends on the local port of its client's address, even if the MAC stays.
+  const hasMoved = flags & NEIGHBOUR_LOCAL ? !isOnPort(entry, port) : neighbourIsLocal(entry);
+  if (hasMoved || neighbourMac(entry) != mac) invalidateNeighbour(entry);
   if (neighbourIsLocal(entry)) portCount(neighbourPort(entry), PORT_IPS, -1);
   store<u64>(entry, ((neighbourNetwork(entry) as u64) << 48) | mac, OWNER);
   store<u16>(entry, (flags | NEIGHBOUR_USED) as u16, FLAGS);

@@ -3,7 +3,7 @@ import t from 'tap';
 import type { Test } from 'tap';
 import type { PolicyRule, PortPolicy } from '../../../proto/policy/rows.ts';
 import { PORT, REMOTES, RST, SYN, VIP, fragments } from '../../model/balanced.ts';
-import { read32 } from '../../model/bytes.ts';
+import { ip, mac, read32 } from '../../model/bytes.ts';
 import { reversed, tcpFrame, toNeighbour, toRemote, udpFrame } from '../../model/flow-cache.ts';
 import type { Fields } from '../../model/flow-cache.ts';
 import { ACK, FIN, MAC_A, icmp, pattern } from '../../model/frame.ts';
@@ -127,6 +127,16 @@ for (const { version, own, host, outside, tooBig } of FAMILIES) {
     core.h.pass(70_000);
     probe(5);
     sub.same(probe(6), IN_KERNEL, 'until that connection has ended');
+  });
+
+  test("the entries of a Service end when the client's address moves away with its MAC", (sub, core) => {
+    const neighbour = { a: NET, ip: ip(own), mac: mac(MAC_A) };
+    core.h.command('NEIGHBOUR_DEL', neighbour);
+    core.h.command('NEIGHBOUR_PUT', { ...neighbour, flags: core.h.flags('NEIGHBOUR_LOCAL') });
+    viaService(core, direct(1));
+    sub.same(viaService(core, direct(2)), IN_KERNEL);
+    core.h.command('NEIGHBOUR_PUT', neighbour);
+    sub.not(core.outcome(HOST_PORT, segment(fromHost(direct(3)), SYN)), 'kernel');
   });
 
   test('a direct connection suspends the port entries of a Service until it has ended', (sub, core) => {
