@@ -319,8 +319,10 @@ void t.test('a port entry for DNS does not let DHCP replies past the guard', { s
   });
   policies!.openAll()(cachingCore.harness);
   test.teardown(() => kernel.close());
+  const kinds = ['IPv4 reply', 'IPv4 request', 'IPv6 reply', 'IPv6 request'];
   const seen = new Set<string>();
-  for (let i = 0; i < 20_000; i++) {
+  // With some seeds, one of the kinds is rare.
+  for (let i = 0; i < 20_000 || (seen.size < kinds.length && i < 500_000); i++) {
     const { connection, arrival } = traffic.next();
     const [departure] = cachingCore.handle(arrival);
     if (connection.isTcp || /damaged|spoofed/.test(connection.kind) || departure?.place === undefined)
@@ -339,7 +341,6 @@ void t.test('a port entry for DNS does not let DHCP replies past the guard', { s
     const outcome = isForwardedWith(isReply ? client : server) ? 'forwarded' : 'missed';
     seen.add(`IPv${version} ${isReply ? 'reply' : 'request'} ${outcome}`);
   }
-  const kinds = ['IPv4 reply', 'IPv4 request', 'IPv6 reply', 'IPv6 request'];
   test.strictSame(
     [...seen].sort(),
     kinds.map((kind) => `${kind} missed`),

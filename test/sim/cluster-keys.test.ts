@@ -90,13 +90,17 @@ void t.test('two halves that each revoked a host end with a key that neither rev
   test.end();
 });
 
-void t.test('a revocation changes the metadata of a member twice', (test) => {
+// With some seeds, both remaining members create a key, and the newer one wins.
+void t.test("a revocation changes a member's metadata once for each new key, and once more", (test) => {
   const cluster = new ClosedCluster();
   const [a, b, c] = cluster.chain('a', 'b', 'c');
-  const before = b.node.swim.self.incarnation;
+  const [before, oldKeys] = [b.node.swim.self.incarnation, new Set(b.keys)];
   a.revoke(c);
+  cluster.sim.run(5_000);
+  const newKeys = new Set(b.keys).difference(oldKeys).size;
+  test.ok(newKeys === 1 || newKeys === 2, `${newKeys} new keys`);
   test.ok(cluster.together([a, b]));
-  test.equal(b.node.swim.self.incarnation - before, 2);
+  test.equal(b.node.swim.self.incarnation - before, newKeys + 1);
   test.end();
 });
 
