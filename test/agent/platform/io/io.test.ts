@@ -181,3 +181,20 @@ void tap.test('addresses of shared memory stay', async (t) => {
   t.equal(address % 4096, 0);
   t.equal(libc.addressOf(new Uint8Array(memory.buffer, 128)), address + 128);
 });
+
+void tap.test(
+  'a promise that a watcher resolves continues before the next call of the watcher',
+  async (t) => {
+    const fd = libc.eventfd(1, 0);
+    const { promise, resolve } = Promise.withResolvers<void>();
+    let calls = 0;
+    const stop = libc.watchReadable(fd, () => {
+      calls++;
+      resolve();
+    });
+    await promise;
+    stop();
+    libc.close(fd);
+    t.equal(calls, 1);
+  },
+);
