@@ -29,13 +29,17 @@ build_tree() {
   # Version managers put a shim on the PATH, so Node.js is asked where it is.
   node=$(node -p process.execPath 2>/dev/null) || refuse_node 'Node.js was not found.'
   version=$("$node" -p process.versions.node)
-  printf '%s\n' "$needed" "$version" | sort -C -V || refuse_node "$node is Node.js $version, which is too old."
+  if ! printf '%s\n' "$needed" "$version" | sort -C -V; then
+    [ -n "$build" ] || refuse_node "$node is Node.js $version, which is too old."
+    # A clone then installs the Node.js of the packages.
+    node=bundled
+  fi
   case $node in
     /home/* | /root/* | /run/user/* | /tmp/* | /var/tmp/*)
       refuse_node "The service cannot run $node, because it has no access to home and temporary directories."
       ;;
   esac
-  [ -z "$build" ] || "$node" "$here/ready.js"
+  [ -z "$build" ] || (cd "$here/.." && . packaging/use-node.sh && node packaging/ready.js)
   "$here/tree.sh" "$new" "$node"
   install -m 755 "$here/uninstall.sh" "$new/opt/overlayd/uninstall"
 }

@@ -215,7 +215,7 @@ dockerTest(
     const directory = join(testbed.scratch, 'managed');
     const packed = await run(['bash', PACK, directory], 60_000);
     t.equal(packed.status, 0, packed.stderr);
-    checkProgramFiles(t, join(directory, 'rootfs/overlayd'), 24);
+    checkProgramFiles(t, join(directory, 'rootfs/overlayd'), 26);
     for (const name of ['node', 'libc6', 'iptables'])
       t.ok(
         existsSync(join(directory, 'rootfs/usr/share/doc', name, 'copyright')),

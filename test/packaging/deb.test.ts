@@ -241,7 +241,7 @@ rootTest(
       sub.notMatch(await must('dpkg', '-s', 'overlayd'), /nodejs/);
       sub.match(await must('overlayd', 'version'), '(node v26.');
       sub.match(await must('cat', '/opt/overlayd/node/LICENSE'), /^Node\.js is licensed/);
-      checkProgramFiles(sub, systemd.path('/opt/overlayd'), 24);
+      checkProgramFiles(sub, systemd.path('/opt/overlayd'), 26);
       const copyright = await must('cat', '/usr/share/doc/overlayd/copyright');
       sub.match(
         await must('cat', ...copyright.match(/\/opt\/\S+/g)!),

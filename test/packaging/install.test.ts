@@ -141,17 +141,21 @@ void tap.test('5.7 a host where it is installed', async (t) => {
 
 void tap.test('an unusable Node.js is refused before anything is built', async (t) => {
   const cases = [
-    ['exit 127', /^Node\.js was not found/],
-    ['case $2 in *Path) echo "$0" ;; *) echo 18.19.0 ;; esac', /is Node\.js 18\.19\.0, which is too old/],
-    ['case $2 in *Path) echo "$0" ;; *) echo 24.1.0 ;; esac', /no access to home and temporary directories/],
+    ['exit 127', /^Node\.js was not found/, ['--build']],
+    ['case $2 in *Path) echo "$0" ;; *) echo 18.19.0 ;; esac', /is Node\.js 18\.19\.0, which is too old/, []],
+    [
+      'case $2 in *Path) echo "$0" ;; *) echo 26.1.0 ;; esac',
+      /no access to home and temporary directories/,
+      ['--build'],
+    ],
   ] as const;
   const bin = mkdtempSync('/tmp/overlayd-node-');
   t.teardown(() => rmSync(bin, { recursive: true }));
   const root = t.testdir({});
-  for (const [script, message] of cases) {
+  for (const [script, message, flags] of cases) {
     writeFileSync(join(bin, 'node'), `#!/bin/sh\n${script}\n`, { mode: 0o755 });
     const env = { ...process.env, PATH: `${bin}:${process.env['PATH']}` };
-    const { status, stderr } = spawnSync(INSTALL, ['--build', root], { env, encoding: 'utf8' });
+    const { status, stderr } = spawnSync(INSTALL, [...flags, root], { env, encoding: 'utf8' });
     t.equal(status, 1);
     t.match(stderr, message);
     t.match(stderr, 'npm run deb');

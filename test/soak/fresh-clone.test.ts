@@ -26,7 +26,7 @@ netnsTest('npm runs the demo and the tests in a fresh clone', ['git', 'iptables'
 });
 
 netnsTest('with Node.js 20, the same commands fetch a newer one', ['git', 'iptables'], async (t) => {
-  const directory = t.testdir({ clone: {} });
+  const directory = t.testdir({ clone: {}, root: {} });
   const [clone, old] = [join(directory, 'clone'), join(directory, 'old')];
   copySource(clone);
   runNow([join(clone, 'packaging/node.sh'), '20', old]);
@@ -38,6 +38,10 @@ netnsTest('with Node.js 20, the same commands fetch a newer one', ['git', 'iptab
   t.match(tests, { status: 0, stdout: PASSED });
   t.notMatch(tests.stderr, 'too old', 'it is fetched once');
   t.match(await type('npm', 'start', '--', '--help'), { status: 0, stdout: 'Usage: overlayd run' });
+  t.match(await type('npm', 'run', 'install-host', '--', join(directory, 'root')), {
+    status: 0,
+    stdout: /installed: overlayd \S+ \(node v26\./,
+  });
   t.match(await type('node', 'build/agent/main.js', 'version'), {
     status: 1,
     stderr: /^overlayd: needs Node\.js 26\.\S+ or newer; \S+ is 20\./,
