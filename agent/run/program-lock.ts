@@ -9,17 +9,13 @@
  *
  * Locking needs CAP_IPC_LOCK or a high RLIMIT_MEMLOCK. These functions never fail.
  */
-import { closeSync, openSync, readFileSync, readSync } from 'node:fs';
+import { readFileSync } from 'node:fs';
 import { naturalOrder } from '../platform/base/findings/limits.ts';
 import type { Log } from '../platform/base/log.ts';
-import { lockNow, lockOnFault, pageBytes } from '../platform/io/libc.ts';
+import { lockNow, lockOnFault } from '../platform/io/libc.ts';
 
 /** A private, read-only mapping of a file in /proc/self/maps: the code or the constants of a program. */
 const PROGRAM_MAPPING = /^([0-9a-f]+)-([0-9a-f]+) r-([-x])p \S+ \S+ \d+ +\//gm;
-/** Larger blocks would include more of the libraries that the daemon never calls, such as SQLite. */
-const BLOCK_BYTES = 256 * 1024;
-/** /proc/self/pagemap has 64 bits for each page, and the highest one is set if the page is present. */
-const ENTRY_BYTES = 8;
 
 interface Range {
   readonly address: number;
@@ -37,15 +33,15 @@ export function lockUsedPages(log: Log): void {
 }
 
 /**
- * Locks the code that has not run yet, but is near code that has. The linker keeps the functions of a library
- * together, so these are the other paths of the libraries in use. Call it after the start.
+ * Locks all code that has not run yet, because the parts of V8's compilers that a later load needs differ
+ * between versions of Node.js. Call it after the start.
  */
-export function lockNearbyCode(log: Log): void {
+export function lockRemainingCode(log: Log): void {
   // The first comparison reads the locale data, and a log line about other hosts may need it at any time.
   naturalOrder('h1', 'h2');
   try {
     const code = programMappings().filter(({ isCode }) => isCode);
-    for (const { address, lengthBytes } of withPresentPages(code.flatMap(blocksOf)))
+    for (const { address, lengthBytes } of code)
       if (lockNow(address, lengthBytes) < 0) throw new Error('the kernel refused mlock2');
   } catch (err) {
     log.debug({ err }, 'cannot lock the code that has not run yet');
@@ -58,24 +54,4 @@ function programMappings(): (Range & { readonly isCode: boolean })[] {
     const address = Number.parseInt(from, 16);
     return { address, lengthBytes: Number.parseInt(to, 16) - address, isCode: permission === 'x' };
   });
-}
-
-function blocksOf({ address, lengthBytes }: Range): Range[] {
-  const blocks: Range[] = [];
-  for (let offset = 0; offset < lengthBytes; offset += BLOCK_BYTES)
-    blocks.push({ address: address + offset, lengthBytes: Math.min(BLOCK_BYTES, lengthBytes - offset) });
-  return blocks;
-}
-
-function withPresentPages(blocks: readonly Range[]): Range[] {
-  const pagemap = openSync('/proc/self/pagemap', 'r');
-  try {
-    return blocks.filter(({ address, lengthBytes }) => {
-      const entries = new BigInt64Array(lengthBytes / pageBytes());
-      readSync(pagemap, entries, 0, entries.byteLength, (address / pageBytes()) * ENTRY_BYTES);
-      return entries.some((entry) => entry < 0n);
-    });
-  } finally {
-    closeSync(pagemap);
-  }
 }
