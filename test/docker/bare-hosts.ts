@@ -88,7 +88,9 @@ export async function bareHostStarter(
  * TAP stream.
  */
 export async function shell(host: SystemdHost, line: string): Promise<string> {
-  const script = `PATH=${dirname(DOCKER)}:$PATH; ${DOCKER_FUNCTION}; cd ${host.directory}; ${line}`;
+  // With /usr/bin in front, a distribution's old Node.js would hide the one in /usr/local/bin.
+  const path = dirname(DOCKER) === '/usr/bin' ? '$PATH' : `${dirname(DOCKER)}:$PATH`;
+  const script = `PATH=${path}; ${DOCKER_FUNCTION}; cd ${host.directory}; ${line}`;
   const { status, stdout, stderr } = await run(host.inside(['sh', '-c', script]), 300_000, 'y\n');
   if (status !== 0) throw new Error(`${line}: ${stdout}${stderr}`.replaceAll('\r', ''));
   return stdout;

@@ -130,7 +130,7 @@ netnsTest('no daemon: who has its port, which right is missing, what the file sa
   t.match(of('daemon'), { severity: 'error', what: /the socket does not exist/, cure: /overlayd run/ });
   t.match(of('port'), {
     severity: 'error',
-    what: /UDP port 4789 is in use by node \(pid \d+\)/,
+    what: /UDP port 4789 is in use by node-MainThread \(pid \d+\)/,
     cure: `set data-port in ${config} on all hosts`,
   });
   t.match(of('seed'), { severity: 'error', what: /10\.77\.0\.9:7946 accepts no TCP connection/ });

@@ -86,11 +86,12 @@ netnsTest('one connection through all faults', ['nft', 'ethtool'], async (t) => 
     await untilInKernel(stream, daemons);
   });
 
+  // Some kernels accept no path MTU below 1,280 bytes.
   await t.test("a wrong ICMP error lowers the kernel's path MTU", async (sub) => {
-    await hosts[1].exec([process.execPath, HOSTILE, 'datagrams', hosts[0].ipv4, 'too-big:1000', '3']);
-    sub.match(hosts[0].ip('route', 'get', hosts[1].ipv4), 'mtu 1000');
+    await hosts[1].exec([process.execPath, HOSTILE, 'datagrams', hosts[0].ipv4, 'too-big:1300', '3']);
+    sub.match(hosts[0].ip('route', 'get', hosts[1].ipv4), 'mtu 1300');
     await until('the doctor of h1 names the route', PATIENCE_MS, async () =>
-      (await daemons[0].client('doctor')).stdout.includes("at most 1000 bytes, because this host's kernel"),
+      (await daemons[0].client('doctor')).stdout.includes("at most 1300 bytes, because this host's kernel"),
     );
     await serve(to, 'tcp-echo', to.ip, '7200');
     sub.match((await traffic(from, 'tcp-load', to.ip, '7200', '1')).stdout, '"isWhole":true');

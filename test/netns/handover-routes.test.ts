@@ -4,7 +4,7 @@ import tap from 'tap';
 import { until } from '../../agent/demo/process.ts';
 import { runDrill } from '../drills/drill.ts';
 import { Terminal } from '../drills/terminal.ts';
-import { buildRelease } from '../released/build.ts';
+import { buildRelease, nodeOfReleases } from '../released/build.ts';
 import { testbedFor } from './cluster.ts';
 import { nft } from './gateway-host.ts';
 import { MAIN, WAIT_MS } from './tokens.ts';
@@ -46,7 +46,7 @@ unitTest('a restart lets no container become the router of the host', async (t) 
   });
 
   await t.test('after a downgrade, 0.7.0 has its own filter', async (sub) => {
-    await unit.useProgram(released);
+    await unit.useProgram(released, nodeOfReleases());
     await unit.beginRestart();
     await unit.finishRestart();
     sub.match(await nft(host.namespace, 'list tables'), 'overlayd-taps-4789');

@@ -3,7 +3,7 @@ import tap from 'tap';
 import type { Test } from 'tap';
 import { until } from '../../agent/demo/process.ts';
 import { servicesApi } from '../../agent/overlay/services/api.ts';
-import { buildRelease } from '../released/build.ts';
+import { buildRelease, nodeOfReleases } from '../released/build.ts';
 import { testbedFor } from './cluster.ts';
 import {
   ServiceClient,
@@ -94,7 +94,7 @@ unitTest("the kernel's connections keep their backends under the unit", async (t
     await a.service.systemctl('start');
   });
   await survive('a downgrade to 0.7.0', async () => {
-    await a.useProgram(released);
+    await a.useProgram(released, nodeOfReleases());
     await restart();
   });
 

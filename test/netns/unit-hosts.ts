@@ -154,8 +154,9 @@ TimeoutStartSec=infinity
   }
 
   /** Lets the next start run another main.js, such as that of a release. */
-  useProgram(program: string): Promise<void> {
-    return this.addDropIn(commandsOfCheckout(this.#file('overlayd.yaml')).replace(MAIN, program));
+  useProgram(program: string, node = process.execPath): Promise<void> {
+    const commands = commandsOfCheckout(this.#file('overlayd.yaml'));
+    return this.addDropIn(commands.replace(`${process.execPath} ${MAIN}`, `${node} ${program}`));
   }
 
   async untilState(state: string): Promise<void> {

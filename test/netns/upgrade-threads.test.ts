@@ -7,7 +7,7 @@ import type { Test } from 'tap';
 import type { Container, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import { statusApi } from '../../agent/inspect/status/api.ts';
-import { buildRelease } from '../released/build.ts';
+import { buildRelease, nodeOfReleases } from '../released/build.ts';
 import { testbedFor } from './cluster.ts';
 import { reaches } from './kubernetes-nodes.ts';
 import { SteadyConnections, connectionsTo, startEcho } from './steady-connections.ts';
@@ -21,7 +21,7 @@ tap.setTimeout(900_000);
 const PAIRS = 12;
 
 function runRelease(directory: string): string {
-  const command = `${process.execPath} ${buildRelease('ee1ccfb')} run --config ${directory}/overlayd.yaml`;
+  const command = `${nodeOfReleases()} ${buildRelease('ee1ccfb')} run --config ${directory}/overlayd.yaml`;
   return `ExecStart=\nExecStart=${command} --workers 3\nKillMode=mixed\nRestartKillSignal=SIGTERM`;
 }
 
