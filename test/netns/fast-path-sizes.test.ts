@@ -102,10 +102,11 @@ netnsTest('hosts with different MTUs', [...FAST_PATH_PROGRAMS, 'nft'], async (t)
     }
   });
 
+  // Below 1,280 bytes, some kernels lock the MTU and send fragments, so that all probes return.
   await t.test('a route with a lower MTU limits the path, and both hosts say why', async (sub) => {
-    hosts[0].ip('route', 'add', hosts[1].ipv4, 'dev', 'eth0', 'mtu', '1200');
-    await untilDoctorSays(large, "h2 carries packets of at most 1200 bytes, because this host's kernel");
-    await untilDoctorSays(small, 'h1 carries packets of at most 1200 bytes, because larger probes');
+    hosts[0].ip('route', 'add', hosts[1].ipv4, 'dev', 'eth0', 'mtu', '1300');
+    await untilDoctorSays(large, "h2 carries packets of at most 1300 bytes, because this host's kernel");
+    await untilDoctorSays(small, 'h1 carries packets of at most 1300 bytes, because larger probes');
     await serve(server.place, 'tcp-echo', server.ips[0]!, '7300');
     sub.match(
       (await traffic(client.place, 'tcp-load', server.ips[0]!, '7300', '1')).stdout,
