@@ -9,9 +9,12 @@
 /** Smaller buffers add up to only a few MiB between two collections. */
 const SMALL_BYTES = 2_048;
 
-/** False for a small buffer, and for a part of a pool that other buffers share. */
+/**
+ * False for a small buffer, and for a part of a pool that other buffers share. Such a part is less than half
+ * of its pool, whereas a large read from a socket fills most of its own memory.
+ */
 export function isWorthFreeing(bytes: Uint8Array): boolean {
-  return bytes.length > SMALL_BYTES && bytes.length === bytes.buffer.byteLength;
+  return bytes.length > SMALL_BYTES && bytes.length > bytes.buffer.byteLength / 2;
 }
 
 /** The caller must be the only user of `bytes`, which may be empty afterwards. */

@@ -18,6 +18,8 @@ const listeners = new Map<number, ProxyListener>();
 let filter = new ClientFilter(NO_CLIENT_RULES);
 let ownClients = new OwnClients(NO_OWN_CLIENT_RULES);
 
+// With the default pool, datagrams of up to 32 KiB would share memory, which free-buffer.ts cannot free.
+Buffer.poolSize = 8_192;
 collectWhenIdle(() => slots.used);
 
 async function listen(request: ProxyRequest & { readonly op: 'listen' }): Promise<ProxyResponse> {
