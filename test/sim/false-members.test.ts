@@ -97,7 +97,8 @@ scenario('a newcomer that heard a liar first hears the member itself', [1, 2, 3]
     const late = sim.addNode({ name: `late-${number}`, ip: '10.0.9.9' });
     const lies = honest.map((node) => lieAt(node, number));
     report(sim, '10.0.9.8', [late], ...lies);
-    sim.run(100);
+    // A moment later, the newcomer may already have probed a member, which then refutes the lie.
+    sim.runUntil(() => late.swim.member(honest[1]!.name) !== undefined, 100, 1);
     test.equal(late.swim.member(honest[1]!.name)?.incarnation, number, 'the lie is all it knows');
     late.join(honest[0]!.addr.ip);
     const took = sim.now;
