@@ -3,13 +3,7 @@
 /** Computes the result once for each object, which must never change. */
 export function memoized<Key extends object, Value>(compute: (key: Key) => Value): (key: Key) => Value {
   const results = new WeakMap<Key, Value>();
-  return (key) => {
-    const known = results.get(key);
-    if (known !== undefined || results.has(key)) return known!;
-    const result = compute(key);
-    results.set(key, result);
-    return result;
-  };
+  return (key) => results.getOrInsertComputed(key, compute);
 }
 
 /** Sets an entry, or deletes it if the value is undefined. Returns whether that has changed the map. */
