@@ -94,6 +94,8 @@ export class Demand {
     const usable = this.#state.forEndpoints(now);
     if (this.#address !== undefined && anyHolds(usable, this.#address)) this.#address = undefined;
     if (this.#more !== undefined && this.#isMet(now, this.#more, usable)) this.#more = undefined;
+    if (this.#more?.why === 'low' && this.#more.bits === 0 && !this.#hasRicherHost(alive))
+      this.#more = undefined;
     if (!this.isOpen) {
       this.#asking.reset();
       return undefined;
@@ -120,6 +122,15 @@ export class Demand {
 
   get isOpen(): boolean {
     return this.#more !== undefined || this.#address !== undefined;
+  }
+
+  /**
+   * Whether a live host can give half of its free addresses, and still have more than this one has now.
+   * Otherwise the hosts of a nearly full subnet would pass the last addresses back and forth for ever.
+   */
+  #hasRicherHost(alive: ReadonlySet<string>): boolean {
+    const { freeBits } = this.#state;
+    return this.#state.others().some(({ name, record }) => alive.has(name) && record.freeBits > freeBits + 1);
   }
 
   #isMet(now: number, { why, owned }: { why: Shortage; owned: bigint }, usable: Block[]): boolean {

@@ -122,3 +122,18 @@ void t.test(
     test.end();
   },
 );
+
+void t.test('the last free addresses of a subnet do not move back and forth', (test) => {
+  const made = cluster(2, { subnet: parseBlock('10.9.0.0/26')!.block, leaseMs: 60_000 });
+  for (const host of made.hosts) takeInTime(made, host);
+  settle(made);
+  for (const [index, host] of made.hosts.entries())
+    while (host.pool!.free(made.clock(host)) > BigInt(1 + index)) made.take(host);
+  const revisions = (): number[] => made.hosts.map(({ pool }) => pool!.view.allocation.rev);
+  settle(made, 60_000);
+  const before = revisions();
+
+  settle(made, 600_000);
+  test.same(revisions(), before);
+  test.end();
+});
