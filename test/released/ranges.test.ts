@@ -11,7 +11,8 @@ import { testbedFor } from '../netns/cluster.ts';
 import { rootTest } from '../netns/guard.ts';
 import { addressOn, ownedBy, rangesOn } from '../netns/range-owners.ts';
 import { WAIT_MS, invite, startAlone } from '../netns/tokens.ts';
-import { seeded, upgradeAll } from '../sim/range-faults.ts';
+import { playHistory, seeded, upgradeAll } from '../sim/range-faults.ts';
+import type { RangeFleet } from '../sim/range-fleet.ts';
 import { IS_SOAK } from '../soak.ts';
 import { buildProblem, buildRelease } from './build.ts';
 import { releasedPoolClass } from './released-pool.ts';
@@ -71,8 +72,14 @@ rootTest(
 if (buildProblem(RELEASE) === undefined) {
   const released = await releasedPoolClass(buildRelease(RELEASE));
   const title = 'pools of 0.3.0 are upgraded one by one, and no address has two owners';
-  seeded(title, IS_SOAK ? 5_000 : 60, ['took-over'], (fleet) => {
+  const play = (fleet: RangeFleet): void => {
     fleet.olderPoolClass = released;
     upgradeAll(fleet);
+  };
+  seeded(title, IS_SOAK ? 5_000 : 60, ['took-over'], play);
+
+  void tap.test('a host does not end its lease alone if another one can or did take it over', async (t) => {
+    for (const seed of [1_011_734_091, 1_011_735_883])
+      t.doesNotThrow(() => playHistory(seed, play), `seed ${seed}`);
   });
 }

@@ -27,6 +27,8 @@ export class RangeFleet extends RangeCluster {
   olderPoolClass = RangePool;
   readonly #ledgers = new Map<RangeHost, Ledger>();
   readonly #removed = new Set<string>();
+  /** The hosts that have lost a disk with a lease, and have not been taken over since. */
+  readonly #hasLostLease = new Set<RangeHost>();
 
   constructor(seed: number, options: Omit<RangeClusterOptions, 'leaseMs'> & { leaseMs?: number }) {
     super(seed, 0, { leaseMs: 86_400_000, ...options });
@@ -170,10 +172,18 @@ export class RangeFleet extends RangeCluster {
     return true;
   }
 
-  /** Only the containers of a host with a lease can lose their addresses while it is a member. */
+  override crash(host: RangeHost, keepsDisk: boolean, keepsContainers = keepsDisk): void {
+    const saved = host.disk?.saved;
+    super.crash(host, keepsDisk, keepsContainers);
+    if (saved?.lineage !== undefined && saved.isLeaseless !== true && host.disk === undefined)
+      this.#hasLostLease.add(host);
+  }
+
+  /** Only containers that got their addresses under a lease can lose them while their host is a member. */
   protected override tookOver(name: string): void {
     const host = this.hosts.find((each) => each.name === name);
-    if (host?.disk?.saved.isLeaseless !== true) host?.inUse.clear();
+    if (host === undefined) return;
+    if (this.#hasLostLease.delete(host) || host.disk?.saved.isLeaseless !== true) host.inUse.clear();
   }
 
   protected override mustDiffer(a: RangeHost, b: RangeHost): boolean {

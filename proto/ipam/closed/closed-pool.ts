@@ -127,11 +127,12 @@ export class ClosedPool {
   }
 
   /**
-   * Whether a host with a lease may have lost or given away blocks that its record still lists. An absent
-   * backup host may have taken them over, or this host has a later replica.
+   * Whether a host with a lease may have lost or given away blocks that its record still lists. A host has
+   * reported a takeover, an absent backup host may have made one, or this host has a later replica.
    */
   #mayBeOutdated({ name, record }: Owned, members: Members, alive: ReadonlySet<string>): boolean {
     if (record.isLeaseless === true) return false;
+    if (this.#state.mayHaveEnded(record.incarnation)) return true;
     const { rev, backupHosts } = record.allocation;
     const replica = this.#state.replicas.get(name);
     if (replica?.incarnation === record.incarnation && replica.allocation.rev > rev) return true;

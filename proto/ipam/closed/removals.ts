@@ -2,7 +2,7 @@
  * Frees the blocks of hosts that are no members any more, and forgets these hosts. Where it is unclear who
  * has a block, nobody takes it, and a census finds it later (census.ts).
  */
-import { NO_ALLOCATION } from '../allocation.ts';
+import { NO_ALLOCATION, isBackupHost } from '../allocation.ts';
 import type { AcceptedTransfer, Allocation, Transfer } from '../allocation.ts';
 import { without } from '../block.ts';
 import type { Members } from '../members.ts';
@@ -38,12 +38,16 @@ export function cleanUpRemoved(now: number, state: PoolState, members: Members):
   if (outdated.length > 0) state.change({ takenOver: takenOver.filter((each) => !outdated.includes(each)) });
 }
 
-/** A host whose removal is undone must learn of its takeover, even if no record lists that any more. */
+/**
+ * Some hosts must learn of their takeover even if no record lists that any more: one whose removal is undone,
+ * and one with a lease that would otherwise wait for this host to release it.
+ */
 function repeatTakeovers(state: PoolState): void {
   const { takenOver, backupHosts } = state.allocation;
   if (backupHosts.length > 0) return;
   for (const { allocation: record } of state.peers.values()) {
-    if (record?.isLeaseless !== true || !state.hasEnded(record.incarnation)) continue;
+    if (record === undefined || !state.hasEnded(record.incarnation)) continue;
+    if (record.isLeaseless !== true && !isBackupHost(record.allocation, state.asBackupHost)) continue;
     if (takenOver.includes(record.incarnation) || state.newOwners.has(record.incarnation)) continue;
     state.closed.prunable.push(record.incarnation);
     return state.change({ takenOver: [...takenOver, record.incarnation] });
@@ -67,9 +71,10 @@ function isOpen(
 
 function mayBeOffered(state: PoolState, members: Members, entry: AcceptedTransfer): boolean {
   const record = state.peers.get(entry.donor)?.allocation;
-  if (record?.isLeaseless === true) return record.incarnation === entry.donorIncarnation;
+  const hasDonor =
+    record?.isLeaseless === true ? record.incarnation === entry.donorIncarnation : members.has(entry.donor);
   // An older host that takes the donor over offers the block again.
-  return members.has(entry.donor) || state.olderHosts().length > 0;
+  return hasDonor || state.olderHosts().length > 0;
 }
 
 /**

@@ -4,7 +4,7 @@
  * An upgraded host normally ends its lease as any host leaves its backup host: with a release
  * (independence.ts). This file has the cases in which that is not enough, and the way back to leases.
  */
-import { NO_ALLOCATION } from '../allocation.ts';
+import { NO_ALLOCATION, isSameBackupHost } from '../allocation.ts';
 import type { Owned } from '../allocation.ts';
 import { ORPHANED_MS } from '../leases/orphans.ts';
 import type { Members } from '../members.ts';
@@ -72,12 +72,42 @@ function isNextToEndLease(state: PoolState, members: Members, alive: ReadonlySet
     if (record !== undefined) all.push({ name, record });
   const isPresent = ({ name, record }: Owned): boolean => alive.has(name) && record.role !== undefined;
   if (all.length < members.keys.size || !all.every(isPresent)) return false;
-  const isTakenOver = ({ record: { incarnation } }: Owned): number =>
-    Number(all.some(({ record }) => record.allocation.takenOver.includes(incarnation)));
-  const [next] = all
-    .filter(({ record }) => record.isLeaseless !== true)
-    .sort((a, b) => isTakenOver(a) - isTakenOver(b) || members.compare(a.name, b.name));
+
+  const [next] = firstToEndLease(all)
+    .filter((owner) => !awaitsRelease(state, owner, all))
+    .sort((a, b) => members.compare(a.name, b.name));
   return next?.name === state.self;
+}
+
+/**
+ * The hosts with a lease that no host has taken over. If there are none, the hosts that have taken each other
+ * over follow. A takeover by a host without a lease is final, even before it is committed.
+ */
+function firstToEndLease(all: readonly Owned[]): Owned[] {
+  const isListedBy = (hosts: readonly Owned[], { record: { incarnation } }: Owned): boolean =>
+    hosts.some(({ record }) => record.allocation.takenOver.includes(incarnation));
+  const leaseless = all.filter(({ record }) => record.isLeaseless === true);
+  const leased = all.filter((owner) => !leaseless.includes(owner) && !isListedBy(leaseless, owner));
+
+  const unlisted = leased.filter((owner) => !isListedBy(all, owner));
+  return unlisted.length > 0 ? unlisted : leased;
+}
+
+/**
+ * Whether a backup host can still release this owner. Until it does, it may take the owner over after a
+ * silence, so the owner must not end its lease alone, however long the response takes.
+ */
+function awaitsRelease(state: PoolState, { name, record }: Owned, all: readonly Owned[]): boolean {
+  return record.allocation.backupHosts.some((backupHost) => {
+    const theirs = all.find((each) => each.name === backupHost.name)?.record;
+    if (theirs === undefined || !isSameBackupHost(backupHost, { ...theirs, name: backupHost.name }))
+      return false;
+    if (theirs.allocation.takenOver.includes(record.incarnation)) return false;
+
+    const answer = state.answerOf(backupHost.name, name);
+    const isFinal = answer?.status === 'promised' || answer?.isReleased === true;
+    return !isFinal || answer.incarnation !== record.incarnation;
+  });
 }
 
 /** The backup hosts that are gone while a host with a lease depends on them. Each is listed as empty. */

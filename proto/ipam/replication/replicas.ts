@@ -18,10 +18,12 @@ import { newOwnerOf } from './backup-hosts.ts';
 const REPLICAS_MAX = 1_024;
 
 export function updateReplicas(now: number, state: PoolState): void {
-  for (const [name, { incarnation, isPromised, hasEnded }] of state.replicas) {
+  for (const [name, { incarnation, isPromised, hasEnded, allocation, ownerKey }] of state.replicas) {
     // An observer keeps its promise after the takeover, because the old root may return without knowing of
     // it.
-    if ((!isPromised || hasEnded) && newOwnerOf(state, incarnation) !== undefined) drop(state, name);
+    if ((isPromised && !hasEnded) || newOwnerOf(state, incarnation) === undefined) continue;
+    if (ownerKey === undefined && state.closed.members !== undefined) keepTakeovers(state, allocation);
+    drop(state, name);
   }
   for (const [name, { allocation: record }] of state.peers) {
     if (record === undefined || name === state.self) continue;
@@ -33,6 +35,20 @@ export function updateReplicas(now: number, state: PoolState): void {
     if (replica === undefined) addReplica(now, state, name, record);
     else if (record.session >= replica.session) receive(now, state, name, replica, record);
   }
+}
+
+/**
+ * Lists the takeovers in a replica that no other host lists. In a closed cluster, a host without the replica
+ * may take its owner over (transition.ts). The hosts that this owner had taken over must still learn of that,
+ * or they return with blocks that they have lost.
+ */
+function keepTakeovers(state: PoolState, replica: Allocation): void {
+  const listed = state.allocation.takenOver;
+  const unlisted = replica.takenOver.filter(
+    (each) => each !== state.incarnation && !listed.includes(each) && newOwnerOf(state, each) === undefined,
+  );
+  const takenOver = [...listed, ...unlisted];
+  if (unlisted.length > 0 && state.fits({ takenOver })) state.change({ takenOver });
 }
 
 function addReplica(now: number, state: PoolState, name: string, record: AllocationRecord): void {
@@ -124,7 +140,10 @@ export function takeOverAllocation(
   const transfers = state.allocation.transfers.filter(
     (transfer) => !(transfer.isFirst && transfer.incarnation === incarnation),
   );
-  const next = inherit({ ...state.allocation, transfers }, incarnation, allocation);
+  // In a closed cluster, a receiver may have forgotten that it accepted a transfer, so it must not get the
+  // offer again. A census finds the blocks that did not arrive.
+  const offers = allocation.transfers.filter(({ isFirst }) => isFirst || state.closed.members === undefined);
+  const next = inherit({ ...state.allocation, transfers }, incarnation, { ...allocation, transfers: offers });
   const inside = next.own.every((block) => isInside(block, state.options.subnet));
   if (!inside || !state.fits(next)) return;
   if (state.replicas.get(name)?.incarnation === incarnation) drop(state, name);
