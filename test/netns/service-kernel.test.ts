@@ -66,9 +66,16 @@ async function setUp(t: Test, options: DaemonOptions = { args: ON }) {
 
   const frozen = <T>(work: () => Promise<T>): Promise<T> =>
     whileFrozen(daemons[0]!, () => whileFrozen(daemons[1]!, work));
+  /** The API lists a change of the backends a moment before the core has it. */
+  const untilCoreHas = (backends: number): Promise<unknown> =>
+    until(`connections reach ${backends} backends`, WAIT_MS, async () => {
+      const names = await client.ask(backends + 1);
+      return new Set(names).size === backends && !names.includes('silence');
+    });
   /** A new backend needs two connections, because its first frame changes its neighbour entry. */
   const warmUp = async (backends = 2): Promise<void> => {
     await client.untilFastPath(daemons.map(apiOf));
+    await untilCoreHas(backends);
     await client.ask(2 * backends);
   };
   const keepByKernel = async (sub: Test): Promise<void> => {
@@ -110,6 +117,7 @@ async function setUp(t: Test, options: DaemonOptions = { args: ON }) {
     addBackend,
     addClient,
     frozen,
+    untilCoreHas,
     warmUp,
     keepByKernel,
     setPolicy,
@@ -187,6 +195,7 @@ netnsTest("the kernel's connections keep their backends", PROGRAMS, async (t) =>
         await bed.keepByKernel(sub);
         await setHealth(index, attachment, health);
         await untilBackends(api, others);
+        await bed.untilCoreHas(1);
         await client.ask(1);
         checkShares(sub, await frozen(() => client.ask(2)), others, 4, 'new connections avoid it');
         await client.checkKept(sub, 'meanwhile');
