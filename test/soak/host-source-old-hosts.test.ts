@@ -4,7 +4,7 @@ import { testbedProblem } from '../../agent/demo/testbed.ts';
 import { AttachClient, addNamespace, startHost } from '../netns/attached.ts';
 import { allKnown, testbedFor } from '../netns/cluster.ts';
 import { rootTest } from '../netns/guard.ts';
-import { published, seenAs, serve } from '../netns/host-source.ts';
+import { published, seenAs, serve, untilSeenAs } from '../netns/host-source.ts';
 import { buildProblem, buildRelease } from '../released/build.ts';
 
 /** 0.4.0 is the first release that returns replies for the gateway address to another host. */
@@ -33,6 +33,8 @@ for (const [version, release] of Object.entries(RELEASES))
       );
       await serve(web);
       t.equal(await seenAs(old.host, '127.0.0.1', PORT), old.host.ipv4);
+      // The other host is still opening the port, and its proxy uses the gateway only after the NAT rule.
+      await untilSeenAs(GATEWAY, current.host, '127.0.0.1', PORT);
       t.equal(await seenAs(current.host, '127.0.0.1', PORT), GATEWAY, 'its container replies to the gateway');
       t.equal(await seenAs(current.host, current.host.ipv6, PORT), 'fd55::1');
 
