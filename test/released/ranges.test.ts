@@ -20,6 +20,11 @@ import { releasedPoolClass } from './released-pool.ts';
 tap.setTimeout(1_800_000);
 
 const RELEASE = '762d6c3';
+/** Histories in which two hosts would own an address without that rule. */
+const UPGRADES = [
+  ['a host keeps its lease while its backup host can release it', 1_011_734_091],
+  ['a host keeps its lease if a host without one has taken it over', 1_011_735_883],
+] as const;
 
 async function upgrade(t: Test, program: string): Promise<void> {
   const { testbed, daemons } = testbedFor(t);
@@ -78,8 +83,6 @@ if (buildProblem(RELEASE) === undefined) {
   };
   seeded(title, IS_SOAK ? 5_000 : 60, ['took-over'], play);
 
-  void tap.test('a host does not end its lease alone if another one can or did take it over', async (t) => {
-    for (const seed of [1_011_734_091, 1_011_735_883])
-      t.doesNotThrow(() => playHistory(seed, play), `seed ${seed}`);
-  });
+  for (const [rule, seed] of UPGRADES)
+    void tap.test(rule, async (t) => t.doesNotThrow(() => playHistory(seed, play), `seed ${seed}`));
 }
