@@ -74,6 +74,14 @@ export class ServiceClient {
     return this.#run({ verb: 'ask', addresses: this.#repeat(count), waitMs });
   }
 
+  /** Like `ask`, for a wait whose repetition would otherwise hide a failed connection. */
+  async askOrThrow(count: number): Promise<string[]> {
+    const names = await this.ask(count);
+    const failures = names.filter((name) => /^(silence|closed|E[A-Z]+)$/.test(name));
+    if (failures.length > 0) throw new Error(`a connection has failed: ${failures.join()}`);
+    return names;
+  }
+
   /**
    * Opens connections until the present daemons of two hosts use the fast path between them. Hosts probe that
    * path when traffic starts, and the programs of a previous run stay attached for a moment.
@@ -84,8 +92,7 @@ export class ServiceClient {
       return peer?.fastPath === 'active' && peer.pathMtu !== undefined && fastPath!.frames > 0;
     };
     await until('the fast path between the hosts is active', WAIT_MS, async () => {
-      const failures = (await this.ask(2)).filter((name) => /^(silence|closed|E[A-Z]+)$/.test(name));
-      if (failures.length > 0) throw new Error(`a connection has failed: ${failures.join()}`);
+      await this.askOrThrow(2);
       return (await Promise.all(apis.map(isActive))).every(Boolean);
     });
   }

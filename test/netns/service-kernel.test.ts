@@ -69,8 +69,8 @@ async function setUp(t: Test, options: DaemonOptions = { args: ON }) {
   /** The API lists a change of the backends a moment before the core has it. */
   const untilCoreHas = (backends: number): Promise<unknown> =>
     until(`connections reach ${backends} backends`, WAIT_MS, async () => {
-      const names = await client.ask(backends + 1);
-      return new Set(names).size === backends && !names.includes('silence');
+      const names = await client.askOrThrow(backends + 1);
+      return new Set(names).size === backends;
     });
   /** A new backend needs two connections, because its first frame changes its neighbour entry. */
   const warmUp = async (backends = 2): Promise<void> => {
