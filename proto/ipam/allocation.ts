@@ -178,6 +178,10 @@ export const isBackupHost = (allocation: Allocation, backupHost: BackupHost): bo
 export const isSameBackupHost = (a: BackupHost, b: BackupHost): boolean =>
   a.name === b.name && a.incarnation === b.incarnation && a.storeId === b.storeId;
 
+/** Whether a backup host's record shows the same allocation and disk, so that it still has its replicas. */
+export const keepsReplicas = (backupHost: BackupHost, record: AllocationRecord): boolean =>
+  backupHost.incarnation === record.incarnation && backupHost.storeId === record.storeId;
+
 /** Adds an allocation that is taken over (`left`) to that of its new owner, including its open transfers. */
 export function inherit(successor: Allocation, incarnation: number, left: Allocation): Allocation {
   return {

@@ -4,7 +4,7 @@
  * announces in its signed record.
  *
  *     16 ASK     pool bytes · requester's session varint · incarnation u32 · u8 flags (1 specific address, 2
- *                size) · [u8 n, n bytes of address] · [u8 host bits of the block]
+ *                size, 4 query) · [u8 n, n bytes of address] · [u8 host bits of the block]
  *     17 REFUSE  pool bytes · requester's session varint · u8 reason
  */
 import { ByteReader, ByteWriter, WireError } from '../bytes.ts';
@@ -42,6 +42,11 @@ export interface Ask {
    * or an eighth of its block around `address`.
    */
   readonly bits?: number;
+  /**
+   * The sender only wants to know whether the receiver owns `address`, and expects the refusal
+   * `address-taken` or `not-mine`. Releases up to 0.7.0 ignore this flag (closed/overlaps.ts).
+   */
+  readonly isQuery?: true;
 }
 
 export interface Refuse {
@@ -66,9 +71,10 @@ export const lacksRecord = (message: Ask | Refuse): boolean =>
 const begin = (kind: number, pool: Uint8Array, session: number): ByteWriter =>
   new ByteWriter(48).u8(STATE_MAGIC).u8(STATE_VERSION).u8(kind).bytes(pool).varint(session);
 
-export function encodeAsk({ pool, session, incarnation, address, bits }: Ask, family: Family): Uint8Array {
+export function encodeAsk(ask: Ask, family: Family): Uint8Array {
+  const { pool, session, incarnation, address, bits, isQuery } = ask;
   const out = begin(KIND_ASK, pool, session).u32(incarnation);
-  out.u8((address === undefined ? 0 : 1) | (bits === undefined ? 0 : 2));
+  out.u8((address === undefined ? 0 : 1) | (bits === undefined ? 0 : 2) | (isQuery === true ? 4 : 0));
   if (address !== undefined) {
     const length = widthOf(family) / 8;
     out.u8(length);
@@ -96,6 +102,7 @@ export function decodeRangeMessage(bytes: Uint8Array): Ask | Refuse {
       incarnation,
       address: (flags & 1) === 0 ? undefined : readAddress(r),
       ...((flags & 2) !== 0 && { bits: r.u8() }),
+      ...((flags & 4) !== 0 && { isQuery: true }),
     };
   }
   const reason = REFUSALS[r.u8()];

@@ -1,7 +1,7 @@
 /** The pools of closed clusters under seeded faults (range-faults.ts). */
 import t from 'tap';
 import { IS_SOAK } from '../soak.ts';
-import { comeAndGo, playHistory, seeded, upgradeAll } from './range-faults.ts';
+import { comeAndGo, playHistory, recorded, seeded, upgradeAll } from './range-faults.ts';
 
 t.setTimeout(1_800_000);
 const RUNS = IS_SOAK ? 5_000 : 150;
@@ -24,19 +24,16 @@ void t.test('a host with a lease still lists a block that a standby has got', as
     );
 });
 
-const UPGRADES: readonly (readonly [title: string, ...seeds: number[]])[] = [
+recorded(comeAndGo, [['a host gives no block away that an absent member has taken over too', 1_384_255_422]]);
+
+recorded(upgradeAll, [
   ['a host keeps its lease while its backup host can release it', 293_201_699, 293_212_778],
   ['a host that was taken over ends its lease last', 293_202_833],
   ['the takeovers of a root that has lost its disk stay listed', 293_207_262, 293_212_370, 293_213_170],
   ['a host learns of a takeover that only its new backup host remembers', 293_214_623],
   ['a receiver remembers a transfer that an older host may offer again', 293_208_803],
   ['no host yields to one whose takeover is reported', 293_203_363],
-];
-
-for (const [title, ...seeds] of UPGRADES)
-  void t.test(title, async (test) => {
-    for (const seed of seeds) test.doesNotThrow(() => playHistory(seed, upgradeAll), `seed ${seed}`);
-  });
+]);
 
 void t.test('a takeover does not repeat a transfer that the receiver has forgotten', async (test) => {
   const events = playHistory(1, (fleet) => {

@@ -124,6 +124,17 @@ export function seeded(
   });
 }
 
+/** Repeats the histories that have shown a fault, each under the rule that it needs. */
+export function recorded(
+  play: (fleet: RangeFleet) => void,
+  rules: readonly (readonly [rule: string, ...seeds: number[]])[],
+): void {
+  for (const [rule, ...seeds] of rules)
+    void t.test(rule, async (test) => {
+      for (const seed of seeds) test.doesNotThrow(() => playHistory(seed, play), `seed ${seed}`);
+    });
+}
+
 /** Hosts join and are removed, and some lose their range files. */
 export function comeAndGo(fleet: RangeFleet): void {
   const rng = fleet.rng.fork('history');

@@ -1,20 +1,15 @@
 /**
  * The rules that a pool follows in a closed cluster, and their timers. Read the parts in this order:
- * independence.ts, reserve.ts, removals.ts, census.ts, twins.ts, regaining.ts, transition.ts.
- *
- * Two members can own the same block only after an operator has overridden these rules, for example with
- * `reclaim`, or by restoring a disk. When such hosts meet, one stops allocating from the block at once, and
- * soon gives it up.
+ * independence.ts, reserve.ts, removals.ts, census.ts, twins.ts, overlaps.ts, regaining.ts, transition.ts.
  */
 import { isEmpty } from '../allocation.ts';
-import type { Owned } from '../allocation.ts';
-import { intersect, merge, overlaps, total, without } from '../block.ts';
-import type { Block } from '../block.ts';
+import { total } from '../block.ts';
 import { RESUME_AFTER_MS } from '../leases/resumption.ts';
 import type { Members } from '../members.ts';
 import type { PoolState } from '../state/pool-state.ts';
 import { Census } from './census.ts';
 import { chooseIndependence, joinPool } from './independence.ts';
+import { Overlaps } from './overlaps.ts';
 import { abandoned, cleanUpRemoved, takeOverLeaseless } from './removals.ts';
 import { reserveRequest, standbyTotal } from './reserve.ts';
 import type { ReserveRequest } from './reserve.ts';
@@ -24,27 +19,24 @@ import { Wait } from './wait.ts';
 
 /** The time for a backup host with a lease replica to restore it. */
 const RESTORE_MS = 5_000;
-/** An outdated record can look like an overlap, but is replaced sooner than this. */
-const OVERLAP_MS = 30_000;
 /** The time for hosts that join together to agree on which of them holds the reserve. */
 const RESERVE_MS = 3_000;
 
 export class ClosedPool {
   readonly twins: Twins;
+  readonly overlaps: Overlaps;
   readonly #state: PoolState;
   readonly #census: Census;
   readonly #transition: Transition;
   readonly #restore = new Wait(RESTORE_MS);
-  readonly #overlap = new Wait(OVERLAP_MS);
   readonly #reserve = new Wait(RESERVE_MS);
-  /** For the blocks of another host, our blocks when the two were last found not to overlap. */
-  readonly #compared = new WeakMap<readonly Block[], readonly Block[]>();
   /** Until then, a host that has started waits for news of a `reclaim`. */
   #newsUntilMs: number;
   #hasSlept = false;
 
   constructor(now: number, state: PoolState, hasTwin: () => boolean) {
     this.twins = new Twins(state, hasTwin);
+    this.overlaps = new Overlaps(state);
     this.#state = state;
     this.#census = new Census(state);
     this.#transition = new Transition(state);
@@ -58,10 +50,11 @@ export class ClosedPool {
   }
 
   deadlines(): number[] {
-    const waits = [this.#restore, this.#overlap, this.#reserve];
+    const waits = [this.#restore, this.#reserve];
     return [
       this.#newsUntilMs,
       this.#census.nextDeadline(),
+      this.overlaps.nextDeadline(),
       ...this.#transition.deadlines(),
       ...this.twins.deadlines(),
       ...waits.map(({ untilMs }) => untilMs),
@@ -104,39 +97,7 @@ export class ClosedPool {
     if (now < this.#newsUntilMs && (this.#hasSlept || !this.#hasNews(members, alive)))
       return state.closed.setAvailable(undefined);
     this.#newsUntilMs = -Infinity;
-    const { own, docker, takenOver } = state.allocation;
-    const rivals = state.others().filter(({ name }) => alive.has(name));
-    const lost = merge(rivals.flatMap((rival) => this.#lostTo(rival)));
-    // A live host that this one has taken over gives its blocks up as soon as it learns of that.
-    const pending = [...state.peers].flatMap(([name, { allocation: record }]) =>
-      alive.has(name) && record !== undefined && takenOver.includes(record.incarnation)
-        ? record.allocation.own
-        : [],
-    );
-    state.closed.setAvailable(without(own, [...lost, ...pending]));
-    const isDoubtful = (rival: Owned): boolean =>
-      this.#mayBeOutdated(rival, members, alive) && this.#lostTo(rival).length > 0;
-    const isCertain = lost.length > 0 && this.#hasNews(members, alive) && !rivals.some(isDoubtful);
-    if (!this.#overlap.isOver(now, isCertain)) return;
-    state.closed.formerDocker ??= docker.find((each) => intersect([each], lost).length > 0);
-    state.change({
-      own: without(own, lost),
-      docker: docker.filter((each) => intersect([each], lost).length === 0),
-    });
-    state.events.push({ type: 'yielded', blocks: lost });
-  }
-
-  /**
-   * Whether a host with a lease may have lost or given away blocks that its record still lists. A host has
-   * reported a takeover, an absent backup host may have made one, or this host has a later replica.
-   */
-  #mayBeOutdated({ name, record }: Owned, members: Members, alive: ReadonlySet<string>): boolean {
-    if (record.isLeaseless === true) return false;
-    if (this.#state.mayHaveEnded(record.incarnation)) return true;
-    const { rev, backupHosts } = record.allocation;
-    const replica = this.#state.replicas.get(name);
-    if (replica?.incarnation === record.incarnation && replica.allocation.rev > rev) return true;
-    return backupHosts.some((host) => members.has(host.name) && !alive.has(host.name));
+    this.overlaps.run(now, members, alive, () => this.#hasNews(members, alive));
   }
 
   #hasNews(members: Members, alive: ReadonlySet<string>): boolean {
@@ -145,26 +106,6 @@ export class ClosedPool {
     const live = others.filter((name) => alive.has(name));
     if (live.length === 0) return others.length === 0;
     return live.every((name) => peers.get(name)?.allocation !== undefined);
-  }
-
-  /**
-   * The smaller block wins, because it was probably cut from the larger one. A host with a lease never
-   * yields.
-   */
-  #lostTo({ name, record }: Owned): Block[] {
-    const { self, allocation } = this.#state;
-    const known = this.#compared.get(record.allocation.own);
-    if (known === allocation.own) return [];
-    const lost: Block[] = [];
-    for (const ours of allocation.own) {
-      for (const theirs of record.allocation.own) {
-        if (!overlaps(ours, theirs)) continue;
-        if (theirs.bits < ours.bits) lost.push(theirs);
-        else if (record.isLeaseless !== true || (theirs.bits === ours.bits && name < self)) lost.push(ours);
-      }
-    }
-    if (lost.length === 0) this.#compared.set(record.allocation.own, allocation.own);
-    return lost;
   }
 
   /**

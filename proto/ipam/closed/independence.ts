@@ -11,7 +11,7 @@
  * could be taken over. The same release ends the lease of an upgraded host. Hosts that use leases release
  * none.
  */
-import { NO_ALLOCATION, isBackupHost, isSameBackupHost } from '../allocation.ts';
+import { NO_ALLOCATION, isBackupHost, keepsReplicas } from '../allocation.ts';
 import type { AllocationRecord, BackupHost, ReplicaRecord } from '../allocation.ts';
 import type { Members } from '../members.ts';
 import { earliestLineage } from '../replication/backup-hosts.ts';
@@ -82,7 +82,7 @@ function mustBeIndependent(state: PoolState, { role }: Members, alive: ReadonlyS
 function hasChanged(state: PoolState, backupHost: BackupHost): boolean {
   const record = state.peers.get(backupHost.name)?.allocation;
   if (record === undefined) return false;
-  return record.role === undefined || !isSameBackupHost(backupHost, { ...record, name: backupHost.name });
+  return record.role === undefined || !keepsReplicas(backupHost, record);
 }
 
 /** The richest host is usually the donor, in whose allocation the blocks merge again after a takeover. */

@@ -4,7 +4,7 @@
  * An upgraded host normally ends its lease as any host leaves its backup host: with a release
  * (independence.ts). This file has the cases in which that is not enough, and the way back to leases.
  */
-import { NO_ALLOCATION, isSameBackupHost } from '../allocation.ts';
+import { NO_ALLOCATION, keepsReplicas } from '../allocation.ts';
 import type { Owned } from '../allocation.ts';
 import { ORPHANED_MS } from '../leases/orphans.ts';
 import type { Members } from '../members.ts';
@@ -100,8 +100,7 @@ function firstToEndLease(all: readonly Owned[]): Owned[] {
 function awaitsRelease(state: PoolState, { name, record }: Owned, all: readonly Owned[]): boolean {
   return record.allocation.backupHosts.some((backupHost) => {
     const theirs = all.find((each) => each.name === backupHost.name)?.record;
-    if (theirs === undefined || !isSameBackupHost(backupHost, { ...theirs, name: backupHost.name }))
-      return false;
+    if (theirs === undefined || !keepsReplicas(backupHost, theirs)) return false;
     if (theirs.allocation.takenOver.includes(record.incarnation)) return false;
 
     const answer = state.answerOf(backupHost.name, name);

@@ -27,6 +27,10 @@ export function answerAsk(now: number, owner: Owner, from: string, ask: Ask): Re
   const record = state.peers.get(from)?.allocation;
   if (!isFirst && (record?.incarnation !== ask.incarnation || !state.sharesLineage(record)))
     return 'other-lineage';
+  if (ask.isQuery === true)
+    return ask.address !== undefined && anyHolds(state.allocation.own, ask.address)
+      ? 'address-taken'
+      : 'not-mine';
   if (isFirst && state.replicas.has(from)) return undefined;
   const { transfers, docker } = state.allocation;
   if (transfers.some(({ to, incarnation }) => to === from && incarnation === ask.incarnation))

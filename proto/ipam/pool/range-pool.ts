@@ -256,7 +256,10 @@ export class RangePool {
   handleMessage(now: number, from: string, message: Ask | Refuse): void {
     if (message.kind === 'ask') this.#handleAsk(now, from, message);
     else if (message.session === this.#state.session) this.#demand.refused(now, from, message.reason);
-    else this.#regaining.refused(now, from, message);
+    else {
+      this.#regaining.refused(now, from, message);
+      this.#closedPool.overlaps.refused(from, message);
+    }
     this.#run(now);
   }
 
@@ -609,8 +612,9 @@ export class RangePool {
       this.#demand.poll(now, this.#alive) ??
       (this.#demand.awaitsAnswer ? undefined : this.#regaining.poll(now, this.#alive)) ??
       this.#askForReserve(now);
-    if (request !== undefined)
-      this.#messages.push({ to: request.to, bytes: encodeAsk(request.ask, this.options.family) });
+    const asks = this.#closedPool.overlaps.takeQueries();
+    if (request !== undefined) asks.push(request);
+    for (const { to, ask } of asks) this.#messages.push({ to, bytes: encodeAsk(ask, this.options.family) });
     this.#ranVersion = state.changes.version;
   }
 

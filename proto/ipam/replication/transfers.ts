@@ -100,7 +100,8 @@ export function acceptTransfers(state: PoolState): void {
   }
 }
 
-function isForUs(state: PoolState, transfer: Transfer): boolean {
+/** Whether this run of this host may accept the transfer, and has not done so yet. */
+export function isForUs(state: PoolState, transfer: Transfer): boolean {
   const isToUs =
     transfer.to === state.self &&
     transfer.incarnation === state.incarnation &&

@@ -35,3 +35,13 @@ export function restart(fleet: RangeFleet, host: RangeHost): void {
   fleet.crash(host, true);
   fleet.start(host);
 }
+
+/** Starts a host from an earlier copy of its disk. */
+export function restoreDisk(fleet: RangeFleet, host: RangeHost, backup: RangeHost['disk']): void {
+  fleet.crash(host, true);
+  host.disk = backup;
+  // The simulation must not stop at the moment in which only one of the hosts knows the other's record.
+  fleet.check = () => undefined;
+  fleet.start(host);
+  fleet.settle();
+}

@@ -153,24 +153,6 @@ void t.test(
   },
 );
 
-void t.test('after a disk is restored from a backup, one of two owners gives the block up', async (test) => {
-  const { fleet, hosts } = fleetOf(['permanent', 'permanent']);
-  const [restored, receiver] = hosts;
-  const backup = restored.disk;
-  use(fleet, [receiver]);
-  const { own } = receiver.disk!.saved.allocation;
-  fleet.crash(restored, true);
-  restored.disk = backup;
-  // The simulation must not stop at the moment in which only one of the hosts knows the other's record.
-  fleet.check = () => undefined;
-  fleet.start(restored);
-  fleet.settle();
-  test.equal(total(restored.pool!.usable(fleet.now)), 4_096n - total(own), 'it skips the block at once');
-  wait(fleet, 60_000);
-  test.strictSame(receiver.disk!.saved.allocation.own, own, 'the receiver keeps it');
-  fleet.checkDisks();
-});
-
 void t.test('reclaim takes a dead member over from its record, and tells it at its return', async (test) => {
   const { fleet, hosts } = fleetOf(['permanent', 'permanent', 'permanent']);
   const [dead, newOwner] = hosts;

@@ -128,7 +128,12 @@ for (const family of [4, 6] as const) {
       incarnation: 6,
       address: 1n << BigInt(widthOf(family) - 1),
     } as const;
-    for (const each of [ask, { ...ask, address: undefined }, { ...ask, address: undefined, bits: 5 }])
+    for (const each of [
+      ask,
+      { ...ask, address: undefined },
+      { ...ask, address: undefined, bits: 5 },
+      { ...ask, isQuery: true } as const,
+    ])
       test.strictSame(decodeRangeMessage(encodeAsk(each, family)), each);
     for (const reason of REFUSALS) {
       const refuse = { kind: 'refuse', pool, session: 9, reason } as const;
