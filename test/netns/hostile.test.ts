@@ -13,7 +13,10 @@ const CHILD = fileURLToPath(new URL('hostile-child.js', import.meta.url));
 const DATAGRAMS = 2000;
 /** Source of the frames that hostile-child puts into its datagrams. */
 const FORGED_MAC = '02:66:66:66:66:66';
-const RSS_MAX_KIB = 200 * 1024;
+/** An assistant thread needs this memory from its start on. */
+const ASSISTANT_MIB = 12;
+const ASSISTANTS = Number(process.env['OVERLAYD_WORKERS'] ?? 1) - 1;
+const RSS_MAX_KIB = (200 + ASSISTANTS * ASSISTANT_MIB) * 1024;
 const MACS_MAX = 16_384;
 
 async function attack(place: Host | Container, ...args: readonly string[]): Promise<number> {
