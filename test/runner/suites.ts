@@ -51,12 +51,12 @@ const GATING_REPEATS = [
 /** These files build packages, for which npm fetches Node.js. */
 const BUILDS_PACKAGES = /^test\/(kubernetes|packaging|soak|docker\/(getting-started|image|swarm))\b/;
 /**
- * The daemons of the fleets and the benchmark's busy cgroups would make other files miss their bounds on
- * time. The other files bound the duration of a restart, or the time until a new container's labels arrive.
- * Both depend on the machine's load.
+ * The daemons of the fleets and the busy cgroups of `kubernetes-bench` would make other files miss their
+ * bounds on time. The other files bound the duration of a restart, the time until a new container's labels
+ * arrive, or a daemon's stalls. All of these depend on the machine's load.
  */
 const RUNS_ALONE =
-  /^test\/soak\/(docker-first-packets|encrypted-restart|ephemeral-fleet|fast-path-restarts|kubernetes-bench|many-hosts|restart-requests)\./;
+  /^test\/soak\/(changes-bench|docker-first-packets|encrypted-restart|ephemeral-fleet|fast-path-restarts|kubernetes-bench|many-hosts|restart-requests)\./;
 /** These files can gate a change, and bound the silence of a restart only in the soak suite. */
 const SOAKS_ALONE = /^test\/netns\/handover(-overlap|-pods)?\./;
 const RELEASE_MODULE = 'test/released/build.ts';
