@@ -76,6 +76,8 @@ export abstract class PeerDriver<Peer extends Address & { readonly index?: numbe
   #memberVersion = 0;
   #isSignalled = false;
   #dueMs = Infinity;
+  /** The time from which the timer is late. An input can move `#dueMs` into the past, which is no delay. */
+  #lateFromMs = Infinity;
   #heldUntilMs = 0;
   readonly #unwatch: Unwatch[] = [];
   readonly #refused = new Set<string>();
@@ -242,7 +244,10 @@ export abstract class PeerDriver<Peer extends Address & { readonly index?: numbe
     this.applyResults();
     for (let out = this.protocol.pollTransmit(); out !== undefined; out = this.protocol.pollTransmit())
       this.send(out);
-    this.#dueMs = this.parts.gossip.swim.lag.deadline(monotonicMs(), this.wait, this.protocol.nextDeadline());
+
+    const now = monotonicMs();
+    this.#dueMs = this.parts.gossip.swim.lag.deadline(now, this.wait, this.protocol.nextDeadline());
+    this.#lateFromMs = Math.max(this.#dueMs, Math.min(this.#lateFromMs, now));
     this.#timer.arm(Math.max(this.#dueMs, this.#heldUntilMs));
   }
 
@@ -250,7 +255,8 @@ export abstract class PeerDriver<Peer extends Address & { readonly index?: numbe
   #handleDeadline(now: number): void {
     const { lag } = this.parts.gossip.swim;
     const mayHold = this.#dueMs > this.#heldUntilMs;
-    if (mayHold) lag.note(now, now - this.#dueMs);
+    if (mayHold) lag.note(now, now - this.#lateFromMs);
+    this.#lateFromMs = Infinity;
     if (mayHold && lag.ms(now) > 0) this.#heldUntilMs = now + lag.waitMs(now, this.wait);
     else this.protocol.handleDeadline(now);
     this.settle();

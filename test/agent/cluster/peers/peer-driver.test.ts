@@ -184,6 +184,39 @@ void t.test('a late timer waits until the sockets have been read', async (test) 
   test.ok(cluster.sent > 0);
 });
 
+void t.test('a deadline that an input moves into the past is no delay of this host', async (test) => {
+  const handled = Promise.withResolvers<void>();
+  let dueMs = Infinity;
+  class Driver extends PeerDriver<PeerRow, never> {
+    protocol = {
+      pollTransmit: ignore,
+      nextDeadline: () => dueMs,
+      handleDeadline: () => {
+        dueMs = Infinity;
+        handled.resolve();
+      },
+    };
+    selectPeers = () => new Map();
+    handleEvent = () => false;
+    applyResults = ignore;
+    send = ignore;
+    input = () => this.settle();
+  }
+  const keepAlive = setInterval(ignore, 1_000);
+  const { parts } = new Cluster();
+  const noted = test.capture(parts.gossip.swim.lag, 'note');
+  const driver = new Driver(parts);
+  test.teardown(() => [driver.close(), clearInterval(keepAlive)]);
+
+  // Traffic after a pause has this effect on a probe that is due some time after the previous one.
+  const inputMs = monotonicMs();
+  dueMs = inputMs / 2;
+  driver.input();
+  await handled.promise;
+  const [now, delayMs] = noted()[0]!.args;
+  test.ok(now - delayMs >= inputMs, 'the delay counts from the input');
+});
+
 void t.test('a refused peer is offered again, also after a change of another host', async (test) => {
   let refused = 'h1';
   class Driver extends PeerDriver<PeerRow, never> {
