@@ -56,6 +56,8 @@ const HISTORIES = {
     'cluster 1 a; join a f; slip f a 1',
   'a newcomer that has restarted shows its admission after a partition in which its issuer was restored':
     'cluster 536230269 a b c w write=50; clock w 157680000; create c red policy=labels; wait 1; backup a; run a red box1; replace w; cut b; create w blue; run w blue box9; create b blue; run b blue box10; backup b; join b f; crash 99 run f red box11; restore b; run b green box12; wait 3',
+  'an operator repeats a removal that was on its way when the key of its author was forgotten':
+    'cluster 386295991 a b c e delay=80; reinstall e; wait 72; reclaim c a; forget e c',
 };
 
 for (const [title, history] of Object.entries(HISTORIES))

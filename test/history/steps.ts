@@ -193,17 +193,17 @@ const MEMBERSHIP = {
   },
 
   /** `forget HOST OTHER` retires the other host with `identities forget`, and then frees its addresses. */
-  forget(context, name) {
+  async forget(context, name) {
     const { world, host } = context;
     const other = world.host(name)!;
-    return retire(context, [other], async () => {
+    const result = await retire(context, [other], async () => {
       const key = await keyOf(context, other);
-      const result = await world.command(host, (daemon, isRepeat) =>
+      return world.command(host, (daemon, isRepeat) =>
         daemon.api(identityApi.forget, { name: other.nodeName, ...(isRepeat && key) }),
       );
-      if (!(result instanceof Refusal)) await reclaim(context, other);
-      return result;
     });
+    if (!(result instanceof Refusal)) await reclaim(context, other);
+    return result;
   },
 
   /** `reclaim HOST OTHER` retires the other host, and takes over its addresses before `peers rm`. */
