@@ -57,8 +57,8 @@ const BUILDS_PACKAGES = /^test\/(kubernetes|packaging|soak|docker\/(getting-star
  */
 const RUNS_ALONE =
   /^test\/soak\/(changes-bench|docker-first-packets|encrypted-restart|ephemeral-fleet|fast-path-restarts|kubernetes-bench|many-hosts|restart-requests)\./;
-/** These files can gate a change, and bound the silence of a restart only in the soak suite. */
-const SOAKS_ALONE = /^test\/netns\/handover(-overlap|-pods)?\./;
+/** These files can gate a change, and bound a pause of the traffic only in the soak suite. */
+const SOAKS_ALONE = /^test\/netns\/(handover(-overlap|-pods)?|path-mtu)\./;
 const RELEASE_MODULE = 'test/released/build.ts';
 const SOAK_ONLY = /^test\/soak\//;
 const SOAK_MODULE = 'test/soak.ts';
