@@ -31,6 +31,11 @@ export class RevocationAges {
     this.#storedMs = this.#runningMs;
   }
 
+  /** The time for which this host has been running. */
+  get runningMs(): number {
+    return this.#runningMs;
+  }
+
   /** Records that the revocation has at least this age. */
   note(revocation: Revocation, ageMs: number): void {
     const madeMs = this.#runningMs - ageMs;

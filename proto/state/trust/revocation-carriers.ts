@@ -27,6 +27,8 @@ export interface HeldRevocation {
   readonly revocation: Revocation;
   /** When it was accepted, ms since 1970. */
   readonly takenMs: number;
+  /** The host's running time when it accepted or loaded the revocation. */
+  readonly takenRunningMs: number;
   /** When we start to carry it if there are too few carriers; Infinity if there are enough. */
   carryMs: number;
 }

@@ -317,10 +317,14 @@ export class Revocations {
     return Math.min(revocation.stamp, held?.revocation === revocation ? held.takenMs : this.#deps.wall());
   }
 
-  /** The time since this host accepted the revocation in force in a slot, by this host's date. */
+  /**
+   * The time since this host accepted the revocation in force in a slot. A date that jumps back cannot make
+   * it shorter than the time for which this run has held the revocation.
+   */
   heldForMs(revocation: Slotted): number {
-    const takenMs = this.#held.get(slotOf(revocation))?.takenMs ?? Infinity;
-    return Math.max(0, Math.floor(this.#deps.wall() - takenMs));
+    const held = this.#held.get(slotOf(revocation));
+    if (held === undefined) return 0;
+    return Math.floor(Math.max(this.#deps.wall() - held.takenMs, this.ages.runningMs - held.takenRunningMs));
   }
 
   /** The state to store, as if `signed` had been issued. */
@@ -335,12 +339,12 @@ export class Revocations {
   #heldWith(signed: readonly Revocation[]): Iterable<HeldRevocation> {
     const held = signed.length === 0 ? this.#held : new Map(this.#held);
     for (const revocation of signed)
-      held.set(slotOf(revocation), {
-        revocation,
-        takenMs: this.#deps.wall(),
-        carryMs: Infinity,
-      });
+      held.set(slotOf(revocation), this.#newHeld(revocation, this.#deps.wall()));
     return held.values();
+  }
+
+  #newHeld(revocation: Revocation, takenMs: number): HeldRevocation {
+    return { revocation, takenMs, takenRunningMs: this.ages.runningMs, carryMs: Infinity };
   }
 
   /** The number of revocations in force that this key has signed. */
@@ -547,7 +551,7 @@ export class Revocations {
 
   #hold(revocation: Revocation, takenMs: number): void {
     this.#drop(slotOf(revocation));
-    this.#held.set(slotOf(revocation), { revocation, takenMs, carryMs: Infinity });
+    this.#held.set(slotOf(revocation), this.#newHeld(revocation, takenMs));
     this.#heldOfSigner.set(revocation.byKeyHex, (this.#heldOfSigner.get(revocation.byKeyHex) ?? 0) + 1);
     this.#mark(revocation);
     this.version++;
