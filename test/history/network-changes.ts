@@ -28,7 +28,7 @@ interface Outcome {
   readonly warnings?: string[] | undefined;
 }
 
-const isGone = ({ daemon }: Host, { id }: Network): boolean =>
+const isGone = ({ daemon }: Pick<Host, 'daemon'>, { id }: Network): boolean =>
   daemon?.networks.open.definitions.isGone(id) === true;
 
 /** `rules` are those that the request stores with the network. */
@@ -111,10 +111,13 @@ export async function removeNetwork(
   if (isForced && world.roles.isAdmin(host))
     for (const container of containers) container.mayLoseNetwork = true;
 
+  const asked = host.daemon;
   const removed = await world.attempt(host, send);
   if (removed instanceof Refusal && removed.code !== undefined) return removed;
 
-  for (const network of before.filter((each) => isGone(host, each))) {
+  // An expelled host may be restarting to join again when its command returns.
+  const daemon = host.daemon ?? (removed instanceof Refusal ? undefined : asked);
+  for (const network of before.filter((each) => isGone({ daemon }, each))) {
     world.knowledge.learn(host.name, (network.removal ??= {}));
     for (const container of containers)
       if (isForced || container.mayBeForgotten || !world.knowledge.knows(host.name, container))

@@ -58,6 +58,10 @@ const HISTORIES = {
     'cluster 536230269 a b c w write=50; clock w 157680000; create c red policy=labels; wait 1; backup a; run a red box1; replace w; cut b; create w blue; run w blue box9; create b blue; run b blue box10; backup b; join b f; crash 99 run f red box11; restore b; run b green box12; wait 3',
   'an operator repeats a removal that was on its way when the key of its author was forgotten':
     'cluster 386295991 a b c e delay=80; reinstall e; wait 72; reclaim c a; forget e c',
+  'an expelled host removes a network just before it joins again':
+    'cluster 1356254277 a b c w write=50; create c red; wait 1; backup a; run a red box1; run w red box2; backup c; run c red box3; run c red box4; backup b; run b red box5; cut w c; apply w red guard=strict rule=6 port=7 prune; rules b red 8; expel b w; leave c; wait 15; heal; rejoin c w; divert w red b; purge w red',
+  'a restored host repeats the revocations of a host that it has demoted, although the date of their witness jumps back':
+    'cluster 1356254216 a b c delay=80; clock b 5184000; create b red; wait 1; backup c; restart b; clock b -157680000; wait 15; purge c red; wait 72; checkpoint a; demote c a blue,red; restore c',
 };
 
 for (const [title, history] of Object.entries(HISTORIES))
