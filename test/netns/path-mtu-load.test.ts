@@ -25,6 +25,11 @@ const KEY = randomBytes(32).toString('base64');
 const ENCRYPTED_NETWORK = 'name=overlay,vni=4096,subnet=10.42.0.0/16,tap=tap0,encrypted';
 const CONGESTED_MS = IS_SOAK ? 30_000 : 10_000;
 const NARROWED_MS = 240_000;
+/**
+ * Light traffic causes about 450 B/s of probes, and the fast path's own probes add 500. Each of the two
+ * samples can have one more exchange of full-size probes, and the idle one more gossip.
+ */
+const PROBE_RATE_MAX = 1_200;
 const QUEUES = { bfifo: 'bfifo limit 78884', pfifo: 'pfifo limit 50' };
 const LOADS = { UDP: ['-u', '-b', '12M', '-l', '1200'], TCP: ['-P', '4'] };
 
@@ -128,7 +133,7 @@ for (const mode of withSoak([], ['encrypted', 'fast path on', 'fast path off']))
     const idleRate = await wireRate(hosts[0], () => sleep(30_000));
     await ping(5);
     const probeRate = Math.round((await wireRate(hosts[0], () => ping(61))) - idleRate - pingRate);
-    soakOk(t, probeRate <= 1_000, `1 kB a second adds ${probeRate} B/s of probes`);
+    soakOk(t, probeRate <= PROBE_RATE_MAX, `1 kB a second adds ${probeRate} B/s of probes`);
 
     await sleep(13_000);
     narrow(testbed, 1400);
