@@ -1,7 +1,7 @@
 /**
  * The messages that request addresses and refuse them. They start with u8 0xD7, u8 version 1 and u8 kind, and
  * earlier releases ignore them. They are not signed, because they can only cause a transfer, which the donor
- * announces in its signed record.
+ * announces in its signed record, or confirm the claim in such a record (closed/overlaps.ts).
  *
  *     16 ASK     pool bytes · requester's session varint · incarnation u32 · u8 flags (1 specific address, 2
  *                size, 4 query) · [u8 n, n bytes of address] · [u8 host bits of the block]
