@@ -88,6 +88,7 @@ if (buildProblem(RELEASE) === undefined) {
     ['a host keeps its lease while its backup host can release it', 1_011_734_091],
     ['a host keeps its lease if a host without one has taken it over', 1_011_735_883],
     ['an outdated record takes no block from a host', 1_459_694_130],
+    ['a replica that an outdated record has brought back is not taken over', 1_322_155_967],
   ]);
 
   void tap.test('a host of 0.3.0 confirms its claim on a block of a restored host', async (t) => {

@@ -41,6 +41,7 @@ export function takeOver(now: number, state: PoolState, alive: ReadonlySet<strin
       if (!state.replicas.has(name)) state.lease.absentPartner = partner;
     } else if (
       isDue(now, state, name, replica) &&
+      !isSuperseded(state, name, replica) &&
       (state.isValid(now) || (replica.isReclaimRequested && isReclaimable(state, name, replica)))
     )
       takeOverAllocation(now, state, { name, ...replica }, replica.allocation);
@@ -77,6 +78,17 @@ function isDue(now: number, state: PoolState, name: string, replica: Replica): b
   if (replica.hasEnded || replica.isReclaimRequested) return true;
   const endsBySilence = !replica.allocation.isRoot && replica.ownerKey === undefined;
   return endsBySilence && isSilent(now, state, name);
+}
+
+/**
+ * Whether another host seems to have taken over the ended allocation in a replica. After a restart, an
+ * outdated record can bring such a replica back. A host with a lease learns of the takeover before its lease
+ * is valid again, but a host without one needs this check.
+ */
+function isSuperseded(state: PoolState, name: string, replica: Replica): boolean {
+  if (!state.closed.isLeaseless || !replica.hasEnded) return false;
+  const ownedNow = state.peers.get(name)?.allocation?.allocation.own ?? [];
+  return state.mayHaveEnded(replica.incarnation) || intersect(ownedNow, replica.allocation.own).length > 0;
 }
 
 /**
