@@ -3,7 +3,7 @@ import t from 'tap';
 import { intersect, total } from '../../../proto/ipam/block.ts';
 import { encodeAllocationRecord } from '../../../proto/ipam/records.ts';
 import { stateOf } from '../../sim/range-cluster.ts';
-import { dropPackets, fleetOf, restoreDisk, sizeOf, use, wait } from './closed-fleet.ts';
+import { dropPackets, fleetOf, restart, restoreDisk, sizeOf, use, wait } from './closed-fleet.ts';
 
 void t.test('after a disk is restored from a backup, one of two owners gives the block up', async (test) => {
   const { fleet, hosts } = fleetOf(['permanent', 'permanent']);
@@ -40,8 +40,7 @@ for (const donorIs of ['silent', 'reachable'])
     // The donor had these blocks on their own, so that its claim wins by its name.
     const outdated = encodeAllocationRecord({ ...record, allocation: { ...record.allocation, own } }, 4);
 
-    fleet.crash(receiver, true);
-    fleet.start(receiver);
+    restart(fleet, receiver);
     if (donorIs === 'silent') dropPackets(fleet, donor, receiver);
     receiver.pool!.learnAllocation(donor.name, outdated);
     // All later records are lost.
