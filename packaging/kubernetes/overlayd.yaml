@@ -66,7 +66,7 @@ spec:
       containers:
         - name: overlayd
           # Import this image on every node. Or put a registry's name before it, and remove the second line.
-          image: overlayd:0.8.0
+          image: overlayd:0.9.0
           imagePullPolicy: Never
           args: [run, --kubernetes]
           env:
