@@ -12,8 +12,12 @@ export const RELEASES = [
   '71c9094',
   'ee1ccfb',
   '176d79d',
+  'b778975',
 ] as const;
 export type Release = (typeof RELEASES)[number];
+
+/** The commit of `PREVIOUS_RELEASE` (proto/versions.ts). Tests of mixed clusters and upgrades run it. */
+export const PREVIOUS = 'b778975' satisfies Release;
 
 export function isSince(release: Release, first: Release): boolean {
   return RELEASES.indexOf(release) >= RELEASES.indexOf(first);

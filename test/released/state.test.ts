@@ -32,6 +32,7 @@ const RESTARTED_MS: Readonly<Record<Release, number>> = {
   '71c9094': Date.parse('2026-12-31T12:24:45Z'),
   ee1ccfb: Date.parse('2027-01-02T15:31:30Z'),
   '176d79d': Date.parse('2027-01-04T18:49:15Z'),
+  b778975: Date.parse('2027-01-08T19:08:37Z'),
 };
 
 /** The commands of the samples whose values depend on Docker or on the time since the start. */
