@@ -4,6 +4,7 @@ import type { Command } from 'commander';
 import { DEFAULT_CONFIG } from '../platform/config/defaults.ts';
 import type { FlagValues } from '../platform/config/environment.ts';
 import { OPTIONS } from '../platform/config/options.ts';
+import { REMOVED_SETTINGS } from '../platform/config/removed.ts';
 import { verb } from '../platform/cli/client-command.ts';
 import type { CliContext } from '../platform/cli/context.ts';
 
@@ -33,6 +34,12 @@ export function runCommand(context: CliContext): Command {
     if (kind === 'list') {
       option.argParser<string[]>((item, items: string[] | undefined) => [...(items ?? []), item]);
     }
+    keyOfAttribute.set(option.attributeName(), key);
+    run.addOption(option);
+  }
+  // The configuration refuses these flags with their steps, where Commander would only call them unknown.
+  for (const key of REMOVED_SETTINGS.keys()) {
+    const option = new Option(`--${key} [VALUE]`).hideHelp();
     keyOfAttribute.set(option.attributeName(), key);
     run.addOption(option);
   }

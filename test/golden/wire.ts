@@ -2,9 +2,8 @@
  * What hosts say to each other, byte for byte, from fixed keys and a fixed "randomness": the wire of a
  * release.
  *
- * wire-1.json was recorded with the code of before versions were told in handshakes
- * (`node build/test/golden/wire.js` prints it anew). test/proto/wire.test.ts compares the present code with
- * it.
+ * wire-1.json is such a recording, and `node build/test/golden/wire.js` prints a new one.
+ * test/proto/wire.test.ts compares the present code with the recording.
  */
 import { tunnelCrypto, tunnelCryptoReady } from '../../agent/platform/crypto/tunnel-crypto.ts';
 import type { Rng } from '../../proto/env.ts';
@@ -28,6 +27,9 @@ export const ADDRS = [
   { ip: '10.0.0.1', port: 4789 },
   { ip: '10.0.0.2', port: 4789 },
 ] as const;
+
+/** The recorded hosts offer a range of session versions, so that both of its ends are visible. */
+const OFFER = { versions: { min: 1, max: 2 } };
 
 export interface Wire {
   /** Meta of a host with all that it may say. */
@@ -147,7 +149,7 @@ export async function recordWire(): Promise<Wire> {
   const meta = { stateProtocolMin: 1, stateProtocolMax: 1, epoch: EPOCH, vtep, keys: ['0123456789abcdef'] };
   return {
     meta: toHex(encodeMeta(meta)),
-    tunnel: exchange(tunnelPair(), 40_000),
+    tunnel: exchange(tunnelPair([OFFER, OFFER]), 40_000),
     state: recordState(),
   };
 }

@@ -1,6 +1,6 @@
 /**
- * Compatibility with earlier releases: the present code against their recorded messages
- * (test/golden/wire-1.json), and hosts of different versions with each other.
+ * The wire format: the present code against recorded messages (test/golden/wire-1.json), and hosts with
+ * different protocol versions against each other.
  */
 import { readFileSync } from 'node:fs';
 import t from 'tap';
@@ -10,8 +10,7 @@ import { feedState } from '../../proto/state/replica/over-swim.ts';
 import { VersionGate } from '../../proto/state/wire/version-gate.ts';
 import { decodeMeta, encodeMeta } from '../../proto/swim/meta.ts';
 import type { Member } from '../../proto/swim/interface.ts';
-import type { Tunnels } from '../../proto/tunnel/tunnels.ts';
-import { TUNNEL_VERSIONS, commonVersion } from '../../proto/versions.ts';
+import { commonVersion } from '../../proto/versions.ts';
 import type { VersionRange } from '../../proto/versions.ts';
 import { tunnelCryptoReady } from '../../agent/platform/crypto/tunnel-crypto.ts';
 import { ADDRS, EPOCH, exchange, recordWire, recordsOf, stateHost, tunnelPair } from '../golden/wire.ts';
@@ -22,9 +21,8 @@ await tunnelCryptoReady;
 const GOLDEN = JSON.parse(
   readFileSync(new URL('../../../test/golden/wire-1.json', import.meta.url), 'utf8'),
 ) as Wire;
-const V1 = { versions: { min: 1, max: 1 } };
 
-void t.test('Meta of the first release decodes and encodes unchanged', async (t) => {
+void t.test('the recorded Meta decodes and encodes unchanged', async (t) => {
   const meta = decodeMeta(fromHex(GOLDEN.meta))!;
   t.match(meta, {
     stateProtocolMin: 1,
@@ -35,25 +33,19 @@ void t.test('Meta of the first release decodes and encodes unchanged', async (t)
   t.equal(toHex(encodeMeta(meta)), GOLDEN.meta);
 });
 
-void t.test('handshake and keepalives of version 1 have the bytes of the first release', async (t) => {
-  const now = exchange(tunnelPair([V1, V1]), 40_000);
-  // Types above 5 belong to later versions, and are sent only to hosts that support them.
-  t.strictSame(
-    now.datagrams.filter(({ hex }) => hex.startsWith('0') && hex[1]! <= '5'),
-    GOLDEN.tunnel.datagrams,
-  );
+void t.test('the handshake and keepalives have the recorded bytes', async (t) => {
+  const now = (await recordWire()).tunnel;
+  t.strictSame(now.datagrams, GOLDEN.tunnel.datagrams);
   t.strictSame(now.keys, GOLDEN.tunnel.keys, 'and so are the keys of the session');
 });
 
-void t.test('a recorded initiation of the first release is answered', async (t) => {
-  const [, responder] = tunnelPair() as [Tunnels, Tunnels];
-  const [initiation, response] = GOLDEN.tunnel.datagrams;
-  responder.handleDatagram(100, fromHex(initiation!.hex), ADDRS[0]);
-  t.equal(toHex(responder.pollTransmit()!.bytes), response!.hex, 'as it was answered before');
+void t.test('the recorded initiation gets a session', async (t) => {
+  const responder = tunnelPair()[1]!;
+  responder.handleDatagram(100, fromHex(GOLDEN.tunnel.datagrams[0]!.hex), ADDRS[0]);
   t.equal(responder.pollSession()?.type, 'install');
 });
 
-void t.test('records of the first release are accepted', async (t) => {
+void t.test('the recorded records are accepted', async (t) => {
   const b = stateHost('b');
   b.handleMemberAlive(10, 'a', EPOCH);
   const fresh = await recordWire();
@@ -69,9 +61,9 @@ void t.test('records of the first release are accepted', async (t) => {
 
 const between = (ours: VersionRange, theirs: VersionRange) => {
   const pair = tunnelPair([{ versions: ours }, { versions: theirs }]);
-  const { datagrams } = exchange(pair, 2_000);
+  exchange(pair, 2_000);
   const status = pair.map((host) => host.sessions(2_000)[0]!);
-  return { status, datagrams, drops: pair.map((host) => host.counters().get('drop:version') ?? 0) };
+  return { status, drops: pair.map((host) => host.counters().get('drop:version') ?? 0) };
 };
 
 void t.test(
@@ -83,7 +75,7 @@ void t.test(
       for (const theirs of ranges) {
         const what = `${ours.min}-${ours.max} with ${theirs.min}-${theirs.max}`;
         const version = commonVersion(ours, theirs);
-        const { status, datagrams, drops } = between(ours, theirs);
+        const { status, drops } = between(ours, theirs);
         if (version !== undefined) {
           t.strictSame(
             status.map((each) => each.version),
@@ -100,32 +92,12 @@ void t.test(
           status.every(({ state }) => state === 'handshake'),
           `${what}: no session`,
         );
-        t.equal(status[1]!.lastError, 'no common version', what);
-        // A host so old that it would take the answer for a session gets none.
-        if (ours.max > 1) t.equal(status[0]!.lastError, 'no common version', what);
-        else
-          t.ok(
-            datagrams.every(({ from }) => from === 0),
-            `${what}: no answer`,
-          );
+        for (const { lastError } of status) t.equal(lastError, 'no common version', what);
         t.ok(drops[1]! > 0, what);
       }
     }
   },
 );
-
-void t.test('version 2 among current hosts, version 1 with the first release in both roles', async (t) => {
-  for (const [a, b, version] of [
-    [{}, {}, TUNNEL_VERSIONS.max],
-    [V1, {}, 1],
-    [{}, V1, 1],
-  ] as const) {
-    const pair = tunnelPair([a, b]);
-    exchange(pair, 30_000);
-    for (const host of pair)
-      t.match(host.sessions(30_000), [{ state: 'established', version, lastError: undefined }]);
-  }
-});
 
 function member(meta: Uint8Array): Member {
   const addr = { ip: '10.0.0.3', port: 7946 };

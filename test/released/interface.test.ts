@@ -4,6 +4,7 @@ import tap from 'tap';
 import { openApiDocument } from '../../agent/platform/api/openapi.ts';
 import { EXIT } from '../../agent/platform/cli/context.ts';
 import { parseConfigFile } from '../../agent/platform/config/files/file.ts';
+import { REMOVED_SETTINGS } from '../../agent/platform/config/removed.ts';
 import { BUILD_INFO } from '../../agent/platform/metrics/registry.ts';
 import { buildProgram } from '../../agent/program.ts';
 import { METRICS } from '../../agent/reference/metrics.ts';
@@ -67,7 +68,9 @@ for (const release of RELEASES) {
   });
 
   void tap.test(`the configuration keys of ${release}`, async (t) => {
-    const uncommented = sample(release, 'overlayd.yaml').replaceAll(/^#(?! [^ ])/gm, '');
+    const uncommented = sample(release, 'overlayd.yaml')
+      .replaceAll(/^#(?! [^ ])/gm, '')
+      .replaceAll(/^([a-z-]+):.*/gm, (line, key: string) => (REMOVED_SETTINGS.has(key) ? '' : line));
     const keys = [...uncommented.matchAll(/^([a-z-]+):/gm)].map(([, key = '']) => key);
     t.strictSame(lacking(keys, Object.keys(parseConfigFile(uncommented, 'overlayd.yaml').values)), []);
   });

@@ -8,6 +8,7 @@ import { OPTIONS } from './options.ts';
 import { checkLayer } from './layer.ts';
 import type { Locate } from './layer.ts';
 import type { RawConfig } from './options.ts';
+import { REMOVED_SETTINGS } from './removed.ts';
 
 export type Environment = Readonly<Record<string, string | undefined>>;
 
@@ -25,6 +26,10 @@ export function readEnvironment(environment: Environment): RawConfig {
     // Network and peer specifications contain commas, so white space separates the items.
     values[option.key] = option.kind === 'list' ? text.trim().split(/\s+/) : text;
   }
+  for (const key of REMOVED_SETTINGS.keys()) {
+    const text = environment[environmentName(key)];
+    if (text !== undefined && text !== '') values[key] = text;
+  }
   return checkLayer(values, locateEnvironment, 'named');
 }
 
@@ -33,8 +38,9 @@ export const locateEnvironment: Locate = ([key]) => environmentName(flagOf(key))
 /** Unknown OVERLAYD_ variables: probably mistyped, and otherwise silently ignored. */
 export function unknownVariables(environment: Environment): { name: string; nearest: string | undefined }[] {
   const known = [...OTHER_VARIABLES, ...OPTIONS.map(({ flag }) => environmentName(flag))];
+  const removed = Array.from(REMOVED_SETTINGS.keys(), environmentName);
   return Object.keys(environment)
-    .filter((name) => name.startsWith('OVERLAYD_') && !known.includes(name))
+    .filter((name) => name.startsWith('OVERLAYD_') && !known.includes(name) && !removed.includes(name))
     .map((name) => ({ name, nearest: nearest(name, known) }));
 }
 

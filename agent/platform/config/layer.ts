@@ -10,6 +10,7 @@ import { OverlaydError } from '../base/errors.ts';
 import { didYouMean } from './nearest.ts';
 import { OPTIONS } from './options.ts';
 import type { OptionRow, RawConfig } from './options.ts';
+import { removalMessage } from './removed.ts';
 import { VALUE_SCHEMAS, networkSchema, staticPeerSchema } from './schema.ts';
 import { spellValues } from './spelling.ts';
 import { parseNetworkSpec, parseStaticPeer } from './spec.ts';
@@ -105,9 +106,10 @@ function expandSpecs(
 function problemsOf(issue: z.core.$ZodIssue, locate: Locate, places: Places): Problem[] {
   if (issue.code === 'unrecognized_keys') {
     const known = knownKeys(issue.path);
+    const isTopLevel = issue.path.length === 0;
     return issue.keys.slice(0, PROBLEMS_MAX).map((key) => ({
       where: locate([...issue.path, key]),
-      message: `unknown key "${key}"${didYouMean(key, known)}`,
+      message: (isTopLevel && removalMessage(key)) || `unknown key "${key}"${didYouMean(key, known)}`,
     }));
   }
   const name = places === 'named' && issue.path.length === 1 ? '' : keyName(issue.path);

@@ -14,14 +14,13 @@ import { Signal } from '../../../../agent/platform/base/signal.ts';
 import { SETTLE_MS } from '../../../../agent/run/first-sync.ts';
 import { Lag } from '../../../../proto/lag.ts';
 import { Routes } from '../../../../proto/relay/routes.ts';
-import { CAPABILITY, encodeMeta } from '../../../../proto/swim/meta.ts';
+import { encodeMeta } from '../../../../proto/swim/meta.ts';
 import { makeLate } from '../../../proto/late-host.ts';
 
 const meta = encodeMeta({
   stateProtocolMin: 1,
   stateProtocolMax: 1,
   epoch: 1n,
-  capabilities: CAPABILITY.echo | CAPABILITY.relayed,
 });
 const ignore = (): undefined => undefined;
 

@@ -2,10 +2,9 @@ import { setImmediate } from 'node:timers/promises';
 import tap from 'tap';
 import type { AddressQuery } from '../../../../proto/enrolment/interface.ts';
 import { decodeMessage, encodeMessage } from '../../../../proto/enrolment/messages.ts';
-import { CAPABILITY, encodeMeta } from '../../../../proto/swim/meta.ts';
+import { encodeMeta } from '../../../../proto/swim/meta.ts';
 import { describeJoin } from '../../../../agent/cluster/enrolment/refusals.ts';
 import { AddressMap } from '../../../../agent/cluster/gossip/address-map.ts';
-import { unansweredPings } from '../../../../agent/cluster/underlay/own-address-port.ts';
 import { PrivatePeers } from '../../../../agent/cluster/underlay/private-peers.ts';
 import { PublicAddress } from '../../../../agent/cluster/underlay/public-address.ts';
 import type { PublicAddressOptions } from '../../../../agent/cluster/underlay/public-address.ts';
@@ -14,8 +13,8 @@ import { recordingLog } from '../../recording-log.ts';
 const [OWN_LOCAL, OWN_PUBLIC] = ['192.168.1.10', '198.51.100.1'];
 const [LOCAL, PUBLIC] = ['192.168.1.11', '198.51.100.2'];
 
-function member(name: string, ip: string, localIp?: string, capabilities: number = CAPABILITY.nat) {
-  const meta = encodeMeta({ stateProtocolMin: 1, stateProtocolMax: 1, epoch: 1n, capabilities, localIp });
+function member(name: string, ip: string, localIp?: string) {
+  const meta = encodeMeta({ stateProtocolMin: 1, stateProtocolMax: 1, epoch: 1n, localIp });
   return { name, addr: { ip, port: 7946 }, meta, state: 'alive' as const };
 }
 
@@ -92,14 +91,12 @@ function publicBench(
     dataPathAddr: OWN_LOCAL,
     gossipPort: 7946,
     dataPort: 4789,
-    wireVersion: 2,
     ...more,
   };
   const own = new PublicAddress({
     config: () => config,
     members: () => [witness, ...others],
     standIn: () => STAND_IN,
-    refreshMembers: () => Promise.resolve(),
     map: new AddressMap(),
     ask: ({ ip = seenAt }: AddressQuery) =>
       Promise.resolve({ sourceIp: seenAt, isReached: reachableAt.includes(ip) }),
@@ -126,14 +123,9 @@ void tap.test('a public address is learned only where that is safe', async (t) =
     problem: { severity: 'error', what, cure: fix },
   });
   t.strictSame(await check(OWN_PUBLIC, [OWN_PUBLIC]), { announced: OWN_PUBLIC, problem: 'none' });
-  t.match(await check(OWN_PUBLIC, []), stays(/^Upgrade b /), 'the router translates ports, and b is older');
   t.match(
     await check(OWN_PUBLIC, [OWN_PUBLIC], { advertiseOption: OWN_LOCAL }),
     stays(/^Set advertise-addr in /),
-  );
-  t.match(
-    await check(OWN_PUBLIC, [OWN_PUBLIC], {}, [member('old', LOCAL, undefined, 0)]),
-    stays(/^Upgrade old/),
   );
   t.strictSame(
     await check('192.168.1.1', []),
@@ -152,29 +144,15 @@ void tap.test('a public address that still works is not replaced', async (t) => 
   });
 });
 
-const CURRENT = CAPABILITY.nat | CAPABILITY.uplinks;
-const server = member('b', PUBLIC, undefined, CURRENT);
-
-void tap.test('unanswered pings fail a join only if no member could have reported the cause', async (t) => {
-  const own = { ip: OWN_LOCAL, port: 7946 };
-  const old = member('old', PUBLIC, undefined, 0);
-  t.match(unansweredPings(own, [old]), { severity: 'error', cure: /^Open TCP and UDP 7946 .*Upgrade old/ });
-  t.match(unansweredPings(own, [old, server]), { severity: 'warn', cure: /may be busy/ });
-});
-
 void tap.test('a host that no witness reaches takes a stand-in, unless an obstacle is named', async (t) => {
   const behindRouter = (config = {}, others: ReturnType<typeof member>[] = []) =>
-    check(OWN_PUBLIC, [], config, others, server);
+    check(OWN_PUBLIC, [], config, others);
   t.strictSame(await behindRouter(), { announced: STAND_IN, problem: 'none' });
-  const crowd = Array.from({ length: 64 }, (_, n) =>
-    member(`s${n}`, `203.0.113.${n + 1}`, undefined, CURRENT),
-  );
+  const crowd = Array.from({ length: 64 }, (_, n) => member(`s${n}`, `203.0.113.${n + 1}`));
   t.strictSame(await behindRouter({}, crowd.slice(1)), { announced: STAND_IN, problem: 'none' });
   for (const [fix, config, others] of [
     [/^Set advertise-addr in \S+ to the name of the interface/, { advertiseOption: OWN_LOCAL }],
     [/^Remove data-path-addr in /, { dataPathAddr: '10.0.0.1' }],
-    [/^Remove wire-version in /, { wireVersion: 1 }],
-    [/^Upgrade old /, {}, [member('old', '203.0.113.1')]],
     [/at most 64 reachable members, and this cluster has 65/, {}, crowd],
   ] as const)
     t.match(await behindRouter(config, [...(others ?? [])]), {
@@ -186,11 +164,11 @@ void tap.test('a host that no witness reaches takes a stand-in, unless an obstac
 void tap.test('a host keeps its stand-in until a witness reaches it', async (t) => {
   const standIn = { publicAddr: { ip: STAND_IN, interfaceName: 'eth0' } };
   const announced = async (seenAt: string, reachableAt: string[]): Promise<string> =>
-    (await check(seenAt, reachableAt, standIn, [], server)).announced;
+    (await check(seenAt, reachableAt, standIn)).announced;
   t.equal(await announced('198.51.100.9', []), STAND_IN, 'the router has a new address');
   t.equal(await announced(OWN_PUBLIC, [OWN_PUBLIC]), OWN_PUBLIC, 'the router now forwards the ports');
   t.equal(await announced(OWN_LOCAL, [OWN_LOCAL]), OWN_LOCAL, 'the router is gone');
-  const neighbour = member('b', PUBLIC, LOCAL, CURRENT);
+  const neighbour = member('b', PUBLIC, LOCAL);
   t.match(
     await check(OWN_LOCAL, [OWN_LOCAL], standIn, [], neighbour),
     { announced: STAND_IN },
@@ -204,7 +182,7 @@ void tap.test('a host that may be behind a router sends no gossip datagrams thro
     [OWN_PUBLIC, [OWN_PUBLIC], false],
     [OWN_LOCAL, [OWN_LOCAL], false],
   ] as const) {
-    const { own } = publicBench(seenAt, [...reachableAt], {}, [], server);
+    const { own } = publicBench(seenAt, [...reachableAt]);
     t.strictSame([own.mayCrossRouter(PUBLIC), own.mayCrossRouter(LOCAL)], [true, false]);
     await own.check();
     t.equal(own.mayCrossRouter(PUBLIC), expected);

@@ -2,7 +2,7 @@
 import { setImmediate } from 'node:timers/promises';
 import tap from 'tap';
 import { isStandIn } from '../../../../proto/stand-in.ts';
-import { CAPABILITY, encodeMeta } from '../../../../proto/swim/meta.ts';
+import { encodeMeta } from '../../../../proto/swim/meta.ts';
 import { AddressMap } from '../../../../agent/cluster/gossip/address-map.ts';
 import { PrivatePeers } from '../../../../agent/cluster/underlay/private-peers.ts';
 import { recordingLog } from '../../recording-log.ts';
@@ -17,7 +17,6 @@ class Neighbour {
   other: Neighbour = this;
   /** The firewall refuses new connections from the private network. Gossip datagrams pass as replies. */
   hasFirewall = false;
-  capabilities: number = CAPABILITY.prefersLan;
   map = new AddressMap();
   #epoch = 0n;
   #nowMs = 0;
@@ -48,7 +47,7 @@ class Neighbour {
   passSecond(): void {
     this.#nowMs += 1_000;
     this.#peers.probe();
-    const ip = this.path === 'lan' && this.capabilities !== 0 ? this.localIp : this.publicIp;
+    const ip = this.path === 'lan' ? this.localIp : this.publicIp;
     this.other.#peers.handleArrival({ ip, kind: 'datagram' });
   }
 
@@ -56,9 +55,9 @@ class Neighbour {
     return new PrivatePeers({
       map: this.map,
       members: () => {
-        const { localIp, publicIp, capabilities } = this.other;
+        const { localIp, publicIp } = this.other;
         const epoch = this.other.#epoch;
-        const meta = encodeMeta({ stateProtocolMin: 1, stateProtocolMax: 1, epoch, capabilities, localIp });
+        const meta = encodeMeta({ stateProtocolMin: 1, stateProtocolMax: 1, epoch, localIp });
         return [
           { name: 'other', addr: { ip: publicIp, port: 7946 }, meta, state: 'alive' },
           // A host of another home has the same local address.
@@ -146,10 +145,3 @@ for (const [layout, [first, second]] of Object.entries(LAYOUTS)) {
     t.strictSame(faults, []);
   });
 }
-
-void tap.test('the uplink of a neighbour of 0.4.0 is no sign of a disagreement', async (t) => {
-  const pair = pairOf(...LAYOUTS['with forwarded ports for one']);
-  pair[1].capabilities = 0;
-  await pass(pair, 10);
-  t.strictSame(await pass(pair, 100), ['lan,lan']);
-});

@@ -61,7 +61,6 @@ void tap.test('defaults', async (t) => {
       isIngress: true,
       ingressPorts: undefined,
       sharedLans: [],
-      wireVersion: 2,
       identitiesFile: undefined,
       workers: 1,
       io: undefined,
