@@ -30,6 +30,8 @@ import { mirrorApi } from '../runtimes/docker/mirror/api.ts';
 import { valueIn } from '../inspect/doctor/config-checks.ts';
 import { gossipApi } from '../cluster/gossip/api.ts';
 import { lockDirectory } from '../platform/store/directory-lock.ts';
+import { checkFormat } from '../platform/store/format-file.ts';
+import { migrateState } from '../platform/store/migrations/migrate.ts';
 import { readAttachmentRecords } from '../runtimes/attachments/records.ts';
 import {
   dependentNetworks,
@@ -61,6 +63,22 @@ function isStateLocked(): boolean {
   return unlock === undefined;
 }
 
+/** Migrates the state unless a daemon has it. Returns the reason if this version cannot use the state. */
+function prepareState(): string | undefined {
+  if (!existsSync(stateDir)) return undefined;
+  const unlock = lockDirectory(stateDir);
+  try {
+    checkFormat(stateDir);
+    if (unlock !== undefined) migrateState(stateDir, { error: (_, message) => print(message) });
+    return undefined;
+  } catch (error) {
+    if (!(error instanceof OverlaydError)) throw error;
+    return `The stored state cannot be examined: ${error.message}. ${error.hint}`;
+  } finally {
+    unlock?.();
+  }
+}
+
 /**
  * Describes the containers of Podman, CNI and `overlayd attach`. A stopped daemon still has the records of
  * namespaces that were deleted since.
@@ -82,17 +100,18 @@ async function examine(docker: DockerApi): Promise<{ networks: DependentNetwork[
   const driver = basename(socketPath('docker-plugin', DEFAULT_DOCKER_PLUGIN), '.sock');
   const taps = ownTaps();
   const tapNames = taps.map(({ name }) => name);
-  const reasons: string[] = [];
+  const stateProblem = prepareState();
+  const reasons = stateProblem === undefined ? [] : [stateProblem];
   if (flags.includes('--service-stopped') && isStateLocked())
     reasons.push('overlayd is running, but not as the service. Stop it first.');
   const networks = await dependentNetworks(docker, driver, tapNames).catch((error: unknown) => {
-    if (hasDockerRecords(stateDir))
+    if (stateProblem === undefined && hasDockerRecords(stateDir))
       reasons.push(`Docker has networks of overlayd, which cannot be listed: ${reasonOf(error)}`);
     return [];
   });
   const otherTaps = taps.filter(({ name }) => !networks.some(({ tap }) => tap === name));
   reasons.push(...networks.flatMap((each) => usageOf(each) ?? []));
-  reasons.push(...attachmentUsage());
+  if (stateProblem === undefined) reasons.push(...attachmentUsage());
   reasons.push(...otherTaps.flatMap((each) => tapUsage(each) ?? []));
   return { networks, reasons };
 }
@@ -127,7 +146,10 @@ try {
     const docker = new DockerApi(socketPath('docker-socket', DEFAULT_DOCKER_SOCKET));
     process.exitCode = await release(docker).finally(() => docker.close());
   } else if (step === 'clear') {
-    for (const problem of await clearKernel(stateDir)) print(problem);
+    const stateProblem = prepareState();
+    if (stateProblem !== undefined) print(`IP forwarding stays as it is. ${stateProblem}`);
+    for (const problem of await clearKernel(stateProblem === undefined ? stateDir : undefined))
+      print(problem);
   } else {
     print('usage: main.js release [--force] [--service-stopped] | clear');
     process.exitCode = EXIT.usage;

@@ -2,7 +2,7 @@
  * Attachments at the documented limits, the firewall work of one attach, and the state that an attachment
  * leaves behind.
  */
-import { appendFileSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { appendFileSync, mkdirSync, readFileSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Test } from 'tap';
 import tap from 'tap';
@@ -237,6 +237,7 @@ netnsTest('the rules and records of release 23de7d0 are taken over', PROGRAMS, a
     join(state, 'namespaces.json'),
     JSON.stringify({ version: 1, boot: bootId(), attachments: [attached] }),
   );
+  rmSync(join(state, 'format'));
   const rules = `*nat
 :OVERLAYD-DNS - [0:0]
 -I PREROUTING 1 -j OVERLAYD-DNS

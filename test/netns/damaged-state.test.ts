@@ -7,7 +7,6 @@ import { IpForwarding } from '../../agent/overlay/gateway/isolation/forwarding.t
 import { inNamespace } from '../../agent/platform/io/netns.ts';
 import { attachmentsApi } from '../../agent/runtimes/attachments/api.ts';
 import { RUNTIME, openAttachmentsRuntime } from '../../agent/runtimes/attachments/runtime.ts';
-import { recordingLog } from '../agent/recording-log.ts';
 import { AttachClient, PORT, interfacesOf } from './attached.ts';
 import { stateOf } from './closed-hosts.ts';
 import { testbedFor } from './cluster.ts';
@@ -83,7 +82,7 @@ void tap.test('a damaged line does not bring back the earlier rules of a pod', a
   damageLines(first.path, /"ingress":\[\]/);
   for (const start of ['the first start', 'the next start']) {
     const journal = new EndpointJournal(stateDir);
-    openAttachmentsRuntime(stateDir, journal, recordingLog().log).close();
+    openAttachmentsRuntime(journal).close();
     journal.close();
     t.same(journal.restored[0]?.policy, { names: {}, pending: 'the stored rules cannot be read' }, start);
   }

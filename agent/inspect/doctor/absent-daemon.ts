@@ -14,6 +14,7 @@ import { DEFAULT_CONFIG, DEFAULT_SOCKET, DEFAULT_STATE_DIR } from '../../platfor
 import type { Environment } from '../../platform/config/environment.ts';
 import { readConfigFile } from '../../platform/config/files/file.ts';
 import { ClusterFile } from '../../platform/store/cluster-file.ts';
+import { readFormat } from '../../platform/store/format-file.ts';
 import { membersBefore } from '../../platform/store/known-peers.ts';
 import { readStartFailure } from '../../platform/store/pod-files.ts';
 
@@ -87,11 +88,12 @@ function valuesOf(configFile: string | undefined): ReturnType<typeof readConfigF
 }
 
 /**
- * `alone`: a daemon has run here, but has met no other host. State that this user cannot read counts as a
- * member's.
+ * `alone`: a daemon has run here, but has met no other host. State that this user or this version cannot
+ * read counts as a member's.
  */
 function pastOf(stateDir: string): 'none' | 'alone' | 'member' {
   try {
+    readFormat(stateDir);
     const hasRun = statSync(join(stateDir, 'epoch'), { throwIfNoEntry: false }) !== undefined;
     const cluster = new ClusterFile(stateDir).read();
     // "leave --forget" leaves a file with neither.

@@ -11,6 +11,7 @@ import type { Machine } from '../../platform/config/underlay.ts';
 import { checkIdentitiesFile } from '../../cluster/identity/checks.ts';
 import { checkKeyringFile } from '../../cluster/keyring/checks.ts';
 import { checkStateDir } from '../../platform/store/checks.ts';
+import { FORMAT_ERROR } from '../../platform/store/format-file.ts';
 
 export async function checkConfigFile(configFile: string): Promise<Finding[]> {
   try {
@@ -66,6 +67,9 @@ function findingPerLine(error: unknown): Finding[] {
 
 /** One finding for each wrong line. If the file can be parsed, the files that it names are checked too. */
 export function checkRefusedConfig(configFile: string | undefined, error: unknown): Finding[] {
+  if (error instanceof OverlaydError && error.code === FORMAT_ERROR)
+    return checkStateDir(String(error.details['stateDir']));
+
   const stateDir = valueIn(configFile, 'state-dir');
   return [
     ...findingPerLine(error),

@@ -2,12 +2,10 @@
  * Stores the endpoints of all runtimes with their workloads, as `endpoint` rows of a journal. Adapters keep
  * their own records in rows of other kinds. The file is named after Docker, whose driver was its first user.
  */
-import { rmSync } from 'node:fs';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import { z } from 'zod';
 import type { CompiledRules } from '../../../proto/policy/declared.ts';
-import { wallMs } from '../../platform/base/clock.ts';
 import { Journal } from '../../platform/store/journal.ts';
 import { roleSchema, textsSchema as texts } from '../networks/description-schemas.ts';
 import { digestSchema } from './description.ts';
@@ -117,8 +115,6 @@ export class EndpointJournal {
     const rows = [...this.journal.entries()].filter(([kind]) => kind === 'endpoint');
     this.restored = rows.flatMap(([, , value]) => rowSchema.safeParse(value).data ?? []).map(endpointOf);
     this.invalidCount = rows.length - this.restored.length;
-    // The first release kept a copy of each endpoint in this directory.
-    rmSync(join(stateDir, 'endpoints'), { recursive: true, force: true });
   }
 
   /**
@@ -132,17 +128,6 @@ export class EndpointJournal {
       else if (after !== before) this.put(after, before);
       return after ?? [];
     });
-  }
-
-  /**
-   * Adds an endpoint that a release has kept in another file, unless it is here already. Throws
-   * OverlaydError.
-   */
-  adopt(released: Omit<Endpoint, 'sinceMs'>): void {
-    if (this.restored.some(({ id }) => id === released.id)) return;
-    const endpoint = { ...released, sinceMs: wallMs(), isRestored: true };
-    this.put(endpoint);
-    this.restored = [...this.restored, endpoint];
   }
 
   /** Writes nothing if the stored fields are the same as in `before`. Throws OverlaydError. */

@@ -15,6 +15,7 @@ import { asInformation } from '../base/journal-priority.ts';
 import { AddressFile } from '../store/address-file.ts';
 import type { StoredAddress } from '../store/address-file.ts';
 import { ClusterFile } from '../store/cluster-file.ts';
+import { checkFormat } from '../store/format-file.ts';
 import { membersBefore } from '../store/known-peers.ts';
 import { UnderlayFile } from '../store/underlay-file.ts';
 import type { StoredUnderlay } from '../store/underlay-file.ts';
@@ -69,6 +70,7 @@ export interface Machine {
   membersBefore(stateDir: string): readonly string[];
   /**
    * The addresses and interfaces through which an earlier run with this state directory reached its cluster.
+   * Throws OverlaydError if this version cannot read the directory's format.
    */
   underlayBefore(stateDir: string): StoredUnderlay | undefined;
   /** The address that this state directory tells the host to announce. */
@@ -100,7 +102,11 @@ export const thisMachine: Machine = {
     return found.flatMap(({ address }) => canonicalIp(address) ?? []);
   },
   membersBefore: (stateDir) => [...membersBefore(stateDir), ...new ClusterFile(stateDir).memberIps()],
-  underlayBefore: (stateDir) => new UnderlayFile(stateDir).peek(),
+  underlayBefore(stateDir) {
+    // The configuration is the first reader of the state directory, and this is its first file.
+    checkFormat(stateDir);
+    return new UnderlayFile(stateDir).peek();
+  },
   addressBefore: (stateDir) => new AddressFile(stateDir).peek(),
   addresses() {
     return Object.entries(networkInterfaces()).flatMap(([interfaceName, addresses = []]) =>

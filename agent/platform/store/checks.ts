@@ -1,10 +1,12 @@
-/** Checks the state directory: its type, permissions, mode and free space. */
+/** Checks the state directory: its type, permissions, mode, free space and format number. */
 import { accessSync, constants, statSync, statfsSync } from 'node:fs';
 import type { Stats } from 'node:fs';
 import { dirname } from 'node:path';
+import type { OverlaydError } from '../base/errors.ts';
 import type { Finding } from '../base/findings/finding.ts';
 import { quoted } from '../base/shell.ts';
 import { setting } from '../base/setting.ts';
+import { checkFormat } from './format-file.ts';
 
 const SPACE_MIN_BYTES = 1 << 20;
 const SPACE_SCARCE_BYTES = 64 << 20;
@@ -23,7 +25,17 @@ export function checkStateDir(path: string): Finding[] {
       `${path} is not a directory`,
       `Remove it, or set another ${setting('state-dir')}.`,
     );
-  return [...checkAccess(path), ...checkMode(path, stat.mode), ...checkSpace(path)];
+  return [...checkAccess(path), ...checkMode(path, stat.mode), ...checkSpace(path), ...checkNumber(path)];
+}
+
+function checkNumber(path: string): Finding[] {
+  try {
+    checkFormat(path);
+    return [];
+  } catch (error) {
+    const { message, hint = '' } = error as OverlaydError;
+    return finding('error', message, hint);
+  }
 }
 
 function checkAccess(path: string): Finding[] {

@@ -1,7 +1,8 @@
+/** The file `epoch`, which every release writes at each start, and its copy `own-epoch`. */
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { EPOCH_GAP } from '../../../proto/state/interface.ts';
-import { readIfAny, replaceFileDurably, stateDirectoryError } from './disk.ts';
+import { readIfAny, replaceFile, replaceFileDurably, stateDirectoryError } from './disk.ts';
 
 /**
  * The epoch of this run, higher than that of every earlier run of this node, so that its records supersede
@@ -20,10 +21,24 @@ export function nextEpoch(stateDir: string, wallMs: number, raised = 0n): bigint
     const now = BigInt(Math.floor(wallMs));
     const epoch = last >= now ? last + EPOCH_GAP + (now % 10_000n) : now;
     replaceFileDurably(file, `${epoch}\n`);
+    markEpochOwn(stateDir);
     return epoch;
   } catch (cause) {
     throw stateDirectoryError(`state in ${stateDir}`, cause);
   }
+}
+
+/**
+ * Whether the format number applies to the last run in this directory. If not, an earlier release has run
+ * here, or the files of a backup or of `copied-from-NAME` have replaced others. Throws the system's error.
+ */
+export function isEpochOwn(stateDir: string): boolean {
+  return readEpoch(join(stateDir, 'epoch')) === readEpoch(join(stateDir, 'own-epoch'));
+}
+
+/** The copy is not synced, because its loss only repeats the migrations. Throws the system's error. */
+export function markEpochOwn(stateDir: string): void {
+  replaceFile(join(stateDir, 'own-epoch'), readIfAny(join(stateDir, 'epoch')) ?? '');
 }
 
 function readEpoch(file: string): bigint | undefined {

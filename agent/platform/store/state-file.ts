@@ -1,7 +1,7 @@
 /**
  * Reads, validates and writes a JSON file in the state directory. Each kind of file declares its content, its
  * durability and its handling of damage in a `StateFormat`. Every file is an object with the key
- * `"version": 1`.
+ * `"version": 1`, which never changes: the directory as a whole has a format number (format-file.ts).
  */
 import { renameSync } from 'node:fs';
 import { dirname, join } from 'node:path';

@@ -98,6 +98,7 @@ function hasOwnCluster(stateDir: string): boolean {
   );
 }
 
+/** The copy may have an earlier format. Its epoch makes the next start migrate it. */
 function putBack(aside: string, stateDir: string): void {
   // The members send the gossip keys again.
   new ClusterFile(stateDir).write({});

@@ -235,13 +235,9 @@ function setAside({ config, keys, log }: IdentityParts, original: string): undef
     setMembershipAside(stateDir, aside);
     for (const name of SHARED_FILES)
       if (existsSync(join(stateDir, name))) copyFileSync(join(stateDir, name), join(aside, name));
-    const move = (name: string): void => {
-      if (existsSync(join(stateDir, name))) renameSync(join(stateDir, name), join(aside, name));
-    };
-    // Opening the journal would delete this directory of the first release.
-    move('endpoints');
     forgetContainers(stateDir, log);
-    HOST_FILES.forEach(move);
+    for (const name of HOST_FILES)
+      if (existsSync(join(stateDir, name))) renameSync(join(stateDir, name), join(aside, name));
     syncDirectory(aside);
     syncDirectory(stateDir);
   } catch (cause) {

@@ -14,6 +14,7 @@ import type { DescriptorStore } from '../../platform/io/tap/descriptor-store.ts'
 import { checkStateDir } from '../../platform/store/checks.ts';
 import { lockDirectory } from '../../platform/store/directory-lock.ts';
 import { makeDirectory, stateDirectoryError } from '../../platform/store/disk.ts';
+import { migrateState } from '../../platform/store/migrations/migrate.ts';
 import { BackgroundWriter } from '../../platform/store/state-writer.ts';
 
 export interface PlatformLayer {
@@ -35,12 +36,13 @@ export interface PlatformLayer {
 export function openPlatform(
   given: Pick<PlatformLayer, 'config' | 'descriptors' | 'features' | 'log'>,
 ): PlatformLayer {
-  const { config, features } = given;
+  const { config, features, log } = given;
   const failures = new Signal<Error>();
   const failed = new Promise<Error>((resolve) => failures.watch(resolve));
   const notices = new Notices();
   features.add({ findings: () => notices.recent(monotonicMs()) });
   features.add(claimStateDirectory(config));
+  migrateState(config.stateDir, log);
   features.add(new BackgroundWriter(config.stateDir));
   return { ...given, running: { now: config }, notices, fail: (error) => failures.emit(error), failed };
 }

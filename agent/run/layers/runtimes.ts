@@ -13,7 +13,7 @@ import type { PodServices } from '../../runtimes/kubernetes/pod-services.ts';
 import { EndpointJournal } from '../../overlay/endpoints/endpoint-journal.ts';
 import { TapRecovery } from '../../overlay/endpoints/tap-recovery.ts';
 import { machineRoutes } from '../../runtimes/manual/api.ts';
-import { Machines, adoptReleasedMachines } from '../../runtimes/manual/machines.ts';
+import { Machines } from '../../runtimes/manual/machines.ts';
 import { PluginsFeature } from '../../runtimes/plugins/feature.ts';
 import { BridgeNames } from '../../runtimes/podman/bridge-names.ts';
 import { HealthWatcher } from '../../runtimes/podman/health-watcher.ts';
@@ -59,8 +59,7 @@ export async function recoverRuntimes(below: DatapathLayer): Promise<RecoveredRu
 
   const journal = features.add(new EndpointJournal(config.stateDir));
   const docker = features.add(openDockerRuntime(config, journal, log));
-  adoptReleasedMachines(config.stateDir, journal, log);
-  const attachments = features.add(openAttachmentsRuntime(config.stateDir, journal, log));
+  const attachments = features.add(openAttachmentsRuntime(journal));
 
   const tapRecovery = features.add(new TapRecovery({ descriptors, log }));
   await tapRecovery.recoverAll(journal.restored);

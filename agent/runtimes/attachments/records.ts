@@ -7,14 +7,9 @@
  * power failure.
  */
 import { join } from 'node:path';
-import { z } from 'zod';
 import { bootId } from '../../platform/base/boot-id.ts';
-import type { Log } from '../../platform/base/log.ts';
-import { readIfAny } from '../../platform/store/disk.ts';
 import { readEntries } from '../../platform/store/journal.ts';
 import type { Journal } from '../../platform/store/journal.ts';
-import { StateFile } from '../../platform/store/state-file.ts';
-import type { StateFormat } from '../../platform/store/state-file.ts';
 import { DOCKER_FILE } from '../../overlay/endpoints/endpoint-journal.ts';
 import { attachmentSchema } from './schemas.ts';
 import type { Attachment } from './schemas.ts';
@@ -22,20 +17,10 @@ import type { Attachment } from './schemas.ts';
 /** Like an attachment, except that `ports` are the requested ports and not the published ones. */
 export type AttachmentRecord = Readonly<Attachment>;
 
-const fileSchema = z.object({ boot: z.string(), attachments: z.array(attachmentSchema) });
-type Stored = z.infer<typeof fileSchema>;
-
-/** The file of an earlier release. Its records are moved into the journal. */
-const RELEASED_FORMAT: StateFormat<Stored | undefined> = {
-  name: 'namespaces.json',
-  subject: 'the attachments of network namespaces',
-  schema: fileSchema,
-  empty: undefined,
-  writing: 'required',
-  ifDamaged: 'set-aside',
-  failsOnReadError: true,
-  consequence: 'restart their containers',
-};
+interface Stored {
+  readonly boot?: string;
+  readonly attachments: Attachment[];
+}
 
 export class AttachmentRecords {
   /** The records were written before the last reboot. */
@@ -46,11 +31,9 @@ export class AttachmentRecords {
   readonly #records = new Map<string, AttachmentRecord>();
 
   /** Throws OverlaydError. */
-  constructor(stateDir: string, journal: Journal, log: Log) {
+  constructor(journal: Journal) {
     this.#journal = journal;
-    const released = new StateFile(stateDir, RELEASED_FORMAT, log);
-    const imported = released.read();
-    const { boot = bootId(), attachments } = imported ?? parseEntries([...this.#journal.entries()]);
+    const { boot = bootId(), attachments } = parseEntries([...this.#journal.entries()]);
     this.isOfOtherBoot = boot !== bootId();
     const rows = [...journal.entries()].filter(([kind]) => kind === 'attachment');
     this.isDamaged = journal.isDamaged || attachments.length < rows.length;
@@ -58,9 +41,7 @@ export class AttachmentRecords {
     // A crash during these steps makes the next run repeat them.
     for (const [kind, id] of this.#journal.entries())
       if (kind === 'attachment' && !this.#records.has(id)) this.#journal.delete(kind, id);
-    if (imported !== undefined) for (const record of this.list()) this.put(record);
     this.#journal.put('boot', '', bootId());
-    released.remove();
   }
 
   get(id: string): AttachmentRecord | undefined {
@@ -92,16 +73,11 @@ export class AttachmentRecords {
 
 /** The records of this boot. This changes no file, so the daemon may be running. */
 export function readAttachmentRecords(stateDir: string): AttachmentRecord[] {
-  const released = fileSchema.safeParse(
-    JSON.parse(readIfAny(join(stateDir, RELEASED_FORMAT.name)) ?? 'null'),
-  );
-  const { boot, attachments } = released.data ?? parseEntries(readEntries(join(stateDir, DOCKER_FILE)));
+  const { boot, attachments } = parseEntries(readEntries(join(stateDir, DOCKER_FILE)));
   return boot === bootId() ? attachments : [];
 }
 
-function parseEntries(
-  entries: ReturnType<typeof readEntries>,
-): Partial<Stored> & Pick<Stored, 'attachments'> {
+function parseEntries(entries: ReturnType<typeof readEntries>): Stored {
   const values = (wanted: string): unknown[] =>
     entries.flatMap(([kind, , value]) => (kind === wanted ? [value] : []));
   const [boot] = values('boot');

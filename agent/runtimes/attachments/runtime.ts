@@ -4,7 +4,6 @@
  */
 import type { EndpointPolicy } from '../../../proto/policy/declared.ts';
 import { ENDPOINT_NAME_MAX_BYTES } from '../../../proto/state/values/endpoint.ts';
-import type { Log } from '../../platform/base/log.ts';
 import type { Workload } from '../../overlay/endpoints/endpoint.ts';
 import type { EndpointJournal } from '../../overlay/endpoints/endpoint-journal.ts';
 import type { Runtime } from '../../overlay/endpoints/feature.ts';
@@ -27,16 +26,12 @@ export interface AttachmentsRuntime extends Runtime {
 }
 
 /** Throws OverlaydError. */
-export function openAttachmentsRuntime(
-  stateDir: string,
-  journal: EndpointJournal,
-  log: Log,
-): AttachmentsRuntime {
-  const records = new AttachmentRecords(stateDir, journal.journal, log);
+export function openAttachmentsRuntime(journal: EndpointJournal): AttachmentsRuntime {
+  const records = new AttachmentRecords(journal.journal);
   journal.amend(RUNTIME, (endpoint) => {
     // After a reboot, a path such as /proc/PID/ns/net can lead to an unrelated namespace.
     if (records.isOfOtherBoot) return { ...endpoint, netns: undefined, workload: undefined };
-    // The record decides, because it is the commit point. Releases stored no workload.
+    // The record decides, because it is the commit point.
     const record = records.get(endpoint.id);
     const policy = journal.journal.isDamaged ? withoutCompiledRules(endpoint.policy) : endpoint.policy;
     if (record !== undefined)

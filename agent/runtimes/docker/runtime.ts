@@ -40,17 +40,13 @@ export function openDockerRuntime(
   const store = new DriverStore(journal, log);
   const api = dockerSocket === undefined ? undefined : new DockerApi(dockerSocket);
   const containerFile = api && new ContainerFile(stateDir, log);
-  const running = new Map(
+  const running = new Set(
     containerFile?.containers.flatMap(({ attached }) =>
-      Object.entries(attached).map(([dockerNetwork, { endpoint }]) => [endpoint, dockerNetwork] as const),
+      Object.values(attached).map(({ endpoint }) => endpoint),
     ),
   );
-  const released = new Map(containerFile?.releasedEndpoints.map((endpoint) => [endpoint.id, endpoint]));
-  for (const [id, endpoint] of released)
-    if (!store.networks.has(running.get(id) ?? ''))
-      journal.adopt({ ...endpoint, runtime: RUNTIME, link: 'shared' });
   journal.amend(RUNTIME, (endpoint) => {
-    const { id, link, netns, workload = released.get(id)?.workload } = endpoint;
+    const { id, link, netns, workload } = endpoint;
     if (link === 'shared') return running.has(id) ? endpoint : undefined;
     // The queries of running containers are intercepted from the start, even before the watcher has described
     // them.

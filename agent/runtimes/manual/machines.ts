@@ -2,50 +2,28 @@
  * The adapter behind `overlayd services join`. It makes virtual machines and other network namespaces on a
  * network's TAP of this host backends of services. Each machine is a shared endpoint.
  */
-import { z } from 'zod';
 import { SAME_HOST } from '../../../proto/services/preference.ts';
 import { ALIASES_MAX } from '../../../proto/state/values/aliases.ts';
 import type { ForwardingView } from '../../../proto/view/forwarding.ts';
 import { macText } from '../../../proto/state/values/mac.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
-import type { Log } from '../../platform/base/log.ts';
 import { canonicalIp } from '../../platform/config/address.ts';
 import type { Endpoint } from '../../overlay/endpoints/endpoint.ts';
-import type { EndpointJournal } from '../../overlay/endpoints/endpoint-journal.ts';
 import type { Endpoints, NewEndpoint } from '../../overlay/endpoints/endpoints.ts';
 import { preferenceOf } from '../../overlay/endpoints/service-role.ts';
-import { StateFile, listUnder } from '../../platform/store/state-file.ts';
-import type { StateFormat } from '../../platform/store/state-file.ts';
 
 const RUNTIME = 'manual';
 const MACHINES_MAX = 1_024;
 const NAME = /^[a-z0-9]([a-z0-9_.-]{0,61}[a-z0-9])?$/;
 
-const rowSchema = z.object({
+interface Row {
   /** The ID of the network. */
-  network: z.string(),
-  mac: z.string(),
-  ip: z.string(),
-  name: z.string(),
-  services: z.array(z.string()),
-});
-type Row = z.infer<typeof rowSchema> & { readonly prefer?: string | undefined };
-
-const RELEASED_FILE: StateFormat<readonly Row[]> = {
-  name: 'guests.json',
-  subject: 'the backends that were added with "overlayd services join"',
-  ...listUnder('guests', z.array(rowSchema).max(MACHINES_MAX)),
-  writing: 'durable',
-  ifDamaged: 'set-aside',
-  failsOnReadError: true,
-  consequence: 'add them again',
-};
-
-/** Moves the machines from the file of an earlier release into the journal. Throws OverlaydError. */
-export function adoptReleasedMachines(stateDir: string, journal: EndpointJournal, log: Log): void {
-  const file = new StateFile(stateDir, RELEASED_FILE, log);
-  for (const row of file.read()) journal.adopt(endpointOf(row));
-  file.remove();
+  readonly network: string;
+  readonly mac: string;
+  readonly ip: string;
+  readonly name: string;
+  services: string[];
+  readonly prefer?: string | undefined;
 }
 
 export interface MachinesOptions {

@@ -8,8 +8,7 @@
 import { existsSync } from 'node:fs';
 import { z } from 'zod';
 import type { Log } from '../../../platform/base/log.ts';
-import { roleSchema, textsSchema } from '../../../overlay/networks/description-schemas.ts';
-import type { Endpoint } from '../../../overlay/endpoints/endpoint.ts';
+import { textsSchema } from '../../../overlay/networks/description-schemas.ts';
 import { StateFile } from '../../../platform/store/state-file.ts';
 import type { StateFormat } from '../../../platform/store/state-file.ts';
 
@@ -70,25 +69,7 @@ const containerSchema = z.object({
 });
 export type StoredContainer = z.infer<typeof containerSchema>;
 
-/** Releases kept the workloads here, and not in the journal of the endpoints. */
-const macSchema = z.object({
-  container: z.string(),
-  dockerNetwork: z.string(),
-  /** Name of the overlayd network. */
-  network: z.string(),
-  mac: z.string(),
-  info: z.object({
-    ips: textsSchema,
-    name: z.string().exactOptional(),
-    aliases: textsSchema.exactOptional(),
-    role: roleSchema.exactOptional(),
-  }),
-});
-
-const fileSchema = z.object({
-  containers: z.array(containerSchema),
-  macs: z.array(macSchema).optional(),
-});
+const fileSchema = z.object({ containers: z.array(containerSchema) });
 type StoredContainers = z.infer<typeof fileSchema>;
 
 const FORMAT: StateFormat<StoredContainers> = {
@@ -104,21 +85,12 @@ const FORMAT: StateFormat<StoredContainers> = {
 export class ContainerFile {
   /** The containers of the last run that are still running. */
   readonly containers: readonly StoredContainer[];
-  /** Their endpoints, if a release has written the file. */
-  readonly releasedEndpoints: readonly Pick<Endpoint, 'id' | 'network' | 'mac' | 'ips' | 'workload'>[];
   readonly #file: StateFile<StoredContainers>;
 
   constructor(stateDir: string, log: Pick<Log, 'warn'>) {
     this.#file = new StateFile(stateDir, FORMAT, log);
-    const { containers, macs = [] } = this.#file.read();
+    const { containers } = this.#file.read();
     this.containers = containers.filter(({ details }) => existsSync(details.namespace));
-    const running = new Map(this.containers.map(({ id, attached }) => [id, attached]));
-    this.releasedEndpoints = macs.flatMap(({ container, dockerNetwork, network, mac, info }) => {
-      const id = running.get(container)?.[dockerNetwork]?.endpoint;
-      const { ips, name, ...details } = info;
-      const workload = name === undefined ? undefined : { name, ...details };
-      return id === undefined ? [] : { id, network, mac, ips, workload };
-    });
   }
 
   write(containers: StoredContainer[]): void {

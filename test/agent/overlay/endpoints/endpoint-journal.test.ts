@@ -1,6 +1,5 @@
-/** Containers' interfaces over a restart, also from a state folder of the first release. */
-import { existsSync, readFileSync } from 'node:fs';
-import { join } from 'node:path';
+/** Containers' interfaces over a restart. */
+import { readFileSync } from 'node:fs';
 import tap from 'tap';
 import { EndpointJournal } from '../../../../agent/overlay/endpoints/endpoint-journal.ts';
 
@@ -12,14 +11,12 @@ void tap.test('networks get from it what containers have, and what they took sin
     'docker.jsonl': [RECORD, { ...RECORD, sandbox: '/netns/1' }]
       .map((record) => `${JSON.stringify(['endpoint', 'e1', record])}\n`)
       .join(''),
-    endpoints: { 'a.json': JSON.stringify({ version: 1, ...SPEC, network: 'n1' }) },
   });
   const { ifName, ...same } = SPEC;
   const kept = { ...same, runtime: 'docker', network: 'n1', link: { tap: ifName }, netns: '/netns/1' };
   const first = new EndpointJournal(directory);
   t.matchStrict(first.restored, [kept]);
   t.equal(first.restored.length, 1);
-  t.notOk(existsSync(join(directory, 'endpoints')), 'the copy is of no use any more');
   first.put({ ...first.restored[0]!, floating: ['10.55.0.9'] });
   // Killed: it was not closed.
   const second = new EndpointJournal(directory);

@@ -24,10 +24,11 @@ import { systemRng } from '../../../../agent/platform/base/entropy.ts';
 import { toHex } from '../../../../proto/bytes.ts';
 import { Lag } from '../../../../proto/lag.ts';
 import { Swim } from '../../../../proto/swim/swim.ts';
+import { isEpochOwn, nextEpoch } from '../../../../agent/platform/store/epoch.ts';
 import { recordingLog } from '../../recording-log.ts';
 
 const PORT = 17_946;
-const HOST_FILES = ['endpoints', 'endpoints.json', 'epoch', 'identity', 'ranges'];
+const HOST_FILES = ['endpoints.json', 'epoch', 'identity', 'ranges'];
 
 function directory(test: Test): string {
   const dir = mkdtempSync(join(tmpdir(), 'overlayd-copied-'));
@@ -46,10 +47,8 @@ async function start(stateDir: string, nodeName: string, seeds: readonly string[
 /** What a host has after some life: gives its key. */
 async function lived(stateDir: string, name: string): Promise<string> {
   const key = await start(stateDir, name);
-  for (const sub of ['ranges', 'endpoints']) {
-    mkdirSync(join(stateDir, sub));
-    writeFileSync(join(stateDir, sub, 'a.json'), '{}');
-  }
+  mkdirSync(join(stateDir, 'ranges'));
+  writeFileSync(join(stateDir, 'ranges', 'a.json'), '{}');
   for (const file of ['epoch', 'endpoints.json', 'networks.json']) writeFileSync(join(stateDir, file), '1');
   const hosts = [
     { name, key, epoch: '0' },
@@ -232,7 +231,9 @@ void t.test('a claim brings back the state of a member that was set aside', asyn
   new ClusterFile(original).write({ membership });
   const dir = copied(test, original);
   test.not(await start(dir, 'b'), key);
+  nextEpoch(dir, 5_000);
   test.equal(claimState(dir, '192.0.2.2'), 'a');
+  test.notOk(isEpochOwn(dir), 'the next start migrates the files that have come back');
   test.equal(await start(dir, 'b'), key);
   test.match(new ClusterFile(dir).read(), { membership });
   test.ok(existsSync(join(dir, 'ranges', 'a.json')));
@@ -251,7 +252,7 @@ void t.test('a claim brings back the state of a member that was set aside', asyn
   }
 });
 
-void t.test('state of earlier versions, which does not name its machine', async (test) => {
+void t.test('stored state that does not name its machine', async (test) => {
   const dir = directory(test);
   const key = await livedBefore(dir, 'a');
   test.equal(await start(dir, 'a'), key, 'opens whole');

@@ -3,7 +3,8 @@ import { readdirSync } from 'node:fs';
 import tap from 'tap';
 import type { Test } from 'tap';
 import { EndpointJournal } from '../../../../agent/overlay/endpoints/endpoint-journal.ts';
-import { Machines, adoptReleasedMachines } from '../../../../agent/runtimes/manual/machines.ts';
+import { migrateState } from '../../../../agent/platform/store/migrations/migrate.ts';
+import { Machines } from '../../../../agent/runtimes/manual/machines.ts';
 import { FakeLinks, memoryStore } from '../../overlay/endpoints/fake-links.ts';
 import { recordingLog } from '../../recording-log.ts';
 
@@ -11,9 +12,9 @@ const MAC = 0x02_00_00_00_00_09;
 
 function startRun(t: Test, stateDir: string, said: unknown[], preferences: unknown[] = []): Machines {
   const { log, lines } = recordingLog();
+  migrateState(stateDir, log);
   const journal = new EndpointJournal(stateDir);
   t.teardown(() => journal.close());
-  adoptReleasedMachines(stateDir, journal, log);
   t.strictSame(lines, []);
   const links = new FakeLinks();
   links.announced.watch(({ network, mac, info }) => said.push([network, mac, info?.name, info?.aliases]));
@@ -72,6 +73,6 @@ void tap.test('the machines in the file of a release move into the journal', asy
     const said: unknown[] = [];
     startRun(t, stateDir, said);
     t.same(said, [['n1', '02:00:00:00:00:09', 'vm', ['web']]], `the ${run} run announces the machine`);
-    t.same(readdirSync(stateDir), ['docker.jsonl']);
+    t.notOk(readdirSync(stateDir).includes('guests.json'));
   }
 });

@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import tap from 'tap';
 import type { Test } from 'tap';
 import { until } from '../../../../../agent/demo/process.ts';
+import { migrateState } from '../../../../../agent/platform/store/migrations/migrate.ts';
 import { EventStream } from '../../../../../agent/runtimes/engine-api/events.ts';
 import { ContainerFile } from '../../../../../agent/runtimes/docker/watcher/container-file.ts';
 import { DockerWatcher } from '../../../../../agent/runtimes/docker/watcher/watcher.ts';
@@ -166,11 +167,11 @@ void tap.test(
     const containers = [{ id: 'c1', name: 'app1', attached, details, health: '', isEnding: false }];
     const macs = [{ container: 'c1', dockerNetwork: 'n1', network: 'overlay', mac: mac(1), info }];
     writeFileSync(join(directory, 'containers.json'), JSON.stringify({ version: 1, containers, macs }));
+    migrateState(directory, recordingLog().log);
     const docker = fakeDocker(t);
     const first = startRun(t, docker, directory);
     t.strictSame(first.announced[0], [mac(1), info]);
     await first.close();
-    t.strictSame(new ContainerFile(directory, recordingLog().log).releasedEndpoints, []);
     t.strictSame(startRun(t, docker, directory).announced[0], [mac(1), first.last(1)]);
   },
 );
