@@ -1,7 +1,7 @@
 /** Flags of the end-to-end bench. */
 
 import { Command, InvalidArgumentError, Option } from 'commander';
-import { RELEASES } from '../test/released/samples.ts';
+import { PREVIOUS } from '../test/released/samples.ts';
 import type { EndpointKind } from './harness/host-pair.ts';
 import { NOISE_BOUND } from './targets/noise.ts';
 
@@ -78,7 +78,7 @@ export function parseOptions(
         .implies({ targets: true })
         .conflicts(['quick', 'endpoint', 'node']),
     )
-    .option('--against <commit>', 'the reference of --compare, by default the last release', RELEASES.at(-1))
+    .option('--against <commit>', 'the reference of --compare, by default the last release', PREVIOUS)
     .option('--runs <n>', 'alternating runs of every pair', atLeastOne, DEFAULT_RUNS)
     .option(
       '--max-runs <n>',

@@ -51,7 +51,7 @@ async function stopAtSignal({ daemon, signals, environment, log }: Running): Pro
 
 async function yieldToPod({ daemon, signals, log }: Running, turn: PodTurn): Promise<Outcome> {
   log.info({}, 'handing over to the daemon of a new pod, and standing by');
-  const handover = turn.canSuccessorTakeOver ? daemon.handover() : undefined;
+  const handover = daemon.handover();
   if (!(await stopInTime(handover?.freeze() ?? daemon.stop({ removeTaps: false }), log))) return EXIT.failed;
 
   turn.release();

@@ -11,12 +11,8 @@ groups:
           description: Containers on that host may be unreachable. See "systemctl status overlayd" and its log.
 
       - alert: OverlaydHostDead
-        # Ephemeral hosts are removed automatically. Earlier releases do not count them.
-        expr: |
-          max by (job) (
-            overlayd_members{state="dead"} - overlayd_ephemeral_members{state="dead"}
-              or overlayd_members{state="dead"}
-          ) > 0
+        # Ephemeral hosts are removed automatically.
+        expr: max by (job) (overlayd_members{state="dead"} - overlayd_ephemeral_members{state="dead"}) > 0
         for: 5m
         labels: { severity: warning }
         annotations:

@@ -11,6 +11,7 @@ tests:
       - { series: 'overlayd_members{job="overlayd", instance="b", state="alive"}', values: '2x60' }
       - { series: 'overlayd_members{job="overlayd", instance="a", state="dead"}', values: '0x60' }
       - { series: 'overlayd_members{job="overlayd", instance="b", state="dead"}', values: '1x60' }
+      - { series: 'overlayd_ephemeral_members{job="overlayd", instance="a", state="dead"}', values: '0x60' }
       - { series: 'overlayd_ephemeral_members{job="overlayd", instance="b", state="dead"}', values: '1x60' }
       - {
           series: 'overlayd_drops_total{job="overlayd", instance="a", reason="no-destination"}',
@@ -66,6 +67,7 @@ tests:
           series: 'overlayd_members{job="overlayd", instance="a", state="dead"}',
           values: '0x9 1x9 _ 1x19 0x10',
         }
+      - { series: 'overlayd_ephemeral_members{job="overlayd", instance="a", state="dead"}', values: '0x60' }
     alert_rule_test:
       - { alertname: OverlaydHostDead, eval_time: 12m, exp_alerts: [] }
       - alertname: OverlaydHostDead
@@ -111,6 +113,8 @@ tests:
       - { series: 'overlayd_members{job="overlayd", instance="b", state="alive"}', values: '1x60' }
       - { series: 'overlayd_members{job="overlayd", instance="a", state="dead"}', values: '0x60' }
       - { series: 'overlayd_members{job="overlayd", instance="b", state="dead"}', values: '2x60' }
+      - { series: 'overlayd_ephemeral_members{job="overlayd", instance="a", state="dead"}', values: '0x60' }
+      - { series: 'overlayd_ephemeral_members{job="overlayd", instance="b", state="dead"}', values: '0x60' }
       - {
           series: 'overlayd_drops_total{job="overlayd", instance="a", reason="no-session"}',
           values: '0+6000x60',

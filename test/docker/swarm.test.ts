@@ -20,7 +20,7 @@ import { Engine, IMAGE } from './engine.ts';
 tap.setTimeout(600_000);
 
 const LOG_LINES = 60;
-const PACK = fileURLToPath(new URL('../../../agent/docker/managed/pack.sh', import.meta.url));
+const PACK = fileURLToPath(new URL('../../../packaging/managed-plugin/pack.sh', import.meta.url));
 const MAIN = fileURLToPath(new URL('../../agent/main.js', import.meta.url));
 const PLUGIN = 'overlayd:latest';
 /** On a busy machine a node takes half a minute to become a manager. */

@@ -9,8 +9,7 @@ import type { Test } from 'tap';
 import { until } from '../../agent/demo/process.ts';
 import { rootTest } from '../netns/guard.ts';
 import { buildProblem, buildRelease } from '../released/build.ts';
-import type { Release } from '../released/samples.ts';
-import { withSoak } from '../soak.ts';
+import { PREVIOUS } from '../released/samples.ts';
 import { KubernetesCluster, kubernetesProblem } from './cluster.ts';
 import { PODS } from './daemon-set.ts';
 import { helmProblem } from './helm.ts';
@@ -18,7 +17,6 @@ import { STEP_MS } from './node.ts';
 import { ScriptedNodes } from './scripted-nodes.ts';
 import { isReady } from './workloads.ts';
 
-const DAEMON_SET = '/apis/apps/v1/namespaces/kube-system/daemonsets/overlayd';
 const SECRET = '/api/v1/namespaces/kube-system/secrets/overlayd';
 /** overlayd's pod and one of the user's fill each of these Nodes. */
 const FULL_NODES = {
@@ -27,12 +25,10 @@ const FULL_NODES = {
   slots: { allocatable: { pods: '2' }, requests: {}, clockOffsetMs: 0 },
 };
 
-for (const release of withSoak(['71c9094'], ['a1cfed7'])) {
-  const problem = kubernetesProblem() ?? helmProblem() ?? buildProblem(release);
-  rootTest(`rollouts on full Nodes, from ${release} on`, problem, (t) => rollouts(t, release));
-}
+const problem = kubernetesProblem() ?? helmProblem() ?? buildProblem(PREVIOUS);
+rootTest('rollouts on full Nodes, from the previous release on', problem, rollouts);
 
-async function rollouts(t: Test, release: Release): Promise<void> {
+async function rollouts(t: Test): Promise<void> {
   const cluster = new KubernetesCluster(t, { proxyMode: 'iptables' });
   await cluster.nodes[0].boot();
   await cluster.startControlPlane();
@@ -57,7 +53,7 @@ async function rollouts(t: Test, release: Release): Promise<void> {
       );
     });
 
-  await cluster.helm(['install', 'overlayd', join(buildRelease(release), '../../../packaging/helm')]);
+  await cluster.helm(['install', 'overlayd', join(buildRelease(PREVIOUS), '../../../packaging/helm')]);
   await rolledOut(3);
   await cluster.apply(
     ...Object.entries(FULL_NODES).map(([name, { requests }]) => userPod(name, name, requests)),
@@ -75,7 +71,6 @@ async function rollouts(t: Test, release: Release): Promise<void> {
     await cluster.installChart({ podAnnotations: { round: '1' } }, '--reuse-values');
     await rolledOut(3, '1');
     t.strictSame(await userPods(), running);
-    t.notOk((await cluster.get<{ spec: { minReadySeconds?: number } }>(DAEMON_SET)).spec.minReadySeconds);
   });
 
   await t.test('a rollout ends while Nodes join, and evicts no pod', async (t) => {

@@ -5,6 +5,7 @@ import tap from 'tap';
 import type { Test } from 'tap';
 import { until } from '../../agent/demo/process.ts';
 import { buildRelease } from '../released/build.ts';
+import { PREVIOUS } from '../released/samples.ts';
 import { IS_SOAK, soakOk, withSoak } from '../soak.ts';
 import { testbedFor } from './cluster.ts';
 import { reaches } from './kubernetes-nodes.ts';
@@ -62,8 +63,8 @@ async function signal(unit: UnitHost, whom: 'old' | 'new' | 'launcher', name: st
 const untilPids = (unit: UnitHost, count: number): Promise<unknown> =>
   until(`${count} daemons are left`, WAIT_MS, async () => (await unit.daemonPids()).length === count);
 
-const runDirectly = ({ service }: UnitHost, program: string): string =>
-  `ExecStart=\nExecStart=${process.execPath} ${program} run --config ${service.systemd.directory}/overlayd.yaml`;
+const runDirectly = ({ service }: UnitHost): string =>
+  `ExecStart=\nExecStart=${process.execPath} ${MAIN} run --config ${service.systemd.directory}/overlayd.yaml`;
 
 unitTest('a stop leaves nothing, and the unit takes commands and signals', async (t) => {
   const scene = await startScene(t);
@@ -124,7 +125,7 @@ unitTest('a stop leaves nothing, and the unit takes commands and signals', async
     sub.notMatch(unit.log(), 'stopped immediately');
   });
   await t.test('a drop-in may replace ExecStart', async (sub) => {
-    await unit.addDropIn(runDirectly(unit, MAIN));
+    await unit.addDropIn(runDirectly(unit));
     await unit.systemctl('restart');
     await untilPids(unit, 1);
     await unit.beginRestart();
@@ -140,19 +141,21 @@ unitTest('a stop leaves nothing, and the unit takes commands and signals', async
       await signal(unit, 'new', 'STOP');
       await checkRecovery(sub, scene);
     });
-    await t.test('a host of 0.6.0 replaces a new one, works beside one, and is upgraded', async (sub) => {
-      await unit.addDropIn(
-        `${runDirectly(unit, buildRelease('ee1ccfb'))}\nKillMode=mixed\nRestartKillSignal=SIGTERM`,
-      );
-      await unit.beginRestart();
-      sub.strictSame(await unit.daemonPids(), []);
-      await checkRecovery(sub, scene);
-      await scene.peer.beginRestart();
-      await checkRecovery(sub, { ...scene, unit: scene.peer });
-      await unit.addDropIn('');
-      await unit.beginRestart();
-      await checkRecovery(sub, scene);
-    });
+    await t.test(
+      'a host of the previous release works beside a new one, and hands over to one',
+      async (sub) => {
+        await unit.systemctl('stop');
+        await unit.useProgram(buildRelease(PREVIOUS));
+        await unit.beginRestart();
+        await checkRecovery(sub, scene);
+        await scene.peer.beginRestart();
+        await checkRecovery(sub, { ...scene, unit: scene.peer });
+        await unit.addDropIn('');
+        await unit.beginRestart();
+        await checkRecovery(sub, scene);
+        sub.match(unit.log(), LOGGED.takenOver);
+      },
+    );
   }
   await t.test('a host that has left hands nothing over', async (sub) => {
     await unit.overlayd('leave');

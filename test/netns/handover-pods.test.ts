@@ -3,7 +3,8 @@ import tap from 'tap';
 import type { Daemon } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import { buildRelease } from '../released/build.ts';
-import { IS_SOAK, soakOk, withSoak } from '../soak.ts';
+import { PREVIOUS } from '../released/samples.ts';
+import { soakOk, withSoak } from '../soak.ts';
 import { WAIT_MS } from './closed-hosts.ts';
 import { nft } from './gateway-host.ts';
 import { netnsTest } from './guard.ts';
@@ -25,7 +26,7 @@ for (const fastPath of withSoak(['on'], ['off']))
       const args = ['--encrypted', '--fast-path', fastPath];
       const peer = nodes.start(nodes.addNode(), ...args);
       const host = nodes.addNode();
-      let daemon = nodes.start(host, ...args);
+      let daemon = nodes.startProgram(buildRelease(PREVIOUS), host, ...args);
       const [client, server] = [await nodes.addPod(peer), await nodes.addPod(daemon)];
       await Promise.all([startEcho(server.namespace), reaches(client.namespace, server.ip)]);
       t.match(await daemon.peers(), [{ sealed: true }]);
@@ -34,7 +35,7 @@ for (const fastPath of withSoak(['on'], ['off']))
       const dnsRedirect = (): Promise<string> => nft(host.namespace, 'list chain ip overlayd-dns queries');
       const redirect = await dnsRedirect();
 
-      // The second round hands over the descriptors that the first has inherited.
+      // The first round is an upgrade. The second hands over the descriptors that the first has inherited.
       for (const round of [1, 2]) {
         const next = nodes.start(host, ...args);
         await logs(next, LOGGED.standby);
@@ -58,13 +59,5 @@ for (const fastPath of withSoak(['on'], ['off']))
       await crashing.stop('SIGKILL');
       await daemon.ready(1);
       t.strictSame(await connections.stalled(), [], 'the old pod resumes if the new one crashes');
-
-      if (!IS_SOAK) return;
-      const released = nodes.startProgram(buildRelease('ee1ccfb'), host, ...args);
-      await logs(released, ' is up');
-      await daemon.stop();
-      t.strictSame(await connections.stalled(), [], 'a pod of 0.6.0 gets the port and the TAPs');
-      await logs(nodes.start(host, ...args), ' is up');
-      t.strictSame(await connections.stalled(), [], 'and a new pod replaces it');
     },
   );

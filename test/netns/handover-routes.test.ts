@@ -4,22 +4,26 @@ import tap from 'tap';
 import { until } from '../../agent/demo/process.ts';
 import { runDrill } from '../drills/drill.ts';
 import { Terminal } from '../drills/terminal.ts';
-import { buildRelease, nodeOfReleases } from '../released/build.ts';
+import { buildRelease } from '../released/build.ts';
+import { PREVIOUS } from '../released/samples.ts';
 import { testbedFor } from './cluster.ts';
-import { nft } from './gateway-host.ts';
-import { MAIN, WAIT_MS } from './tokens.ts';
-import { LOGGED, SOCKET, startUnitCluster, unitTest } from './unit-hosts.ts';
-import type { UnitHost } from './unit-hosts.ts';
+import { MAIN, WAIT_MS, tokenIn } from './tokens.ts';
+import { LOGGED, SOCKET, UnitHost, commandsOfProgram, unitTest } from './unit-hosts.ts';
 
 tap.setTimeout(900_000);
 
 const ADVERTISE = fileURLToPath(new URL('./advertise-child.js', import.meta.url));
 
 unitTest('a restart lets no container become the router of the host', async (t) => {
-  const released = buildRelease('176d79d');
+  const released = buildRelease(PREVIOUS);
   const { testbed } = testbedFor(t);
   const hosts = [testbed.addHost(), testbed.addHost()];
-  const [unit, peer] = (await startUnitCluster(t, hosts)) as [UnitHost, UnitHost];
+  const [unit, peer] = await Promise.all([
+    UnitHost.start(t, hosts[0]!, {}, (directory) => commandsOfProgram(directory, released)),
+    UnitHost.start(t, hosts[1]!),
+  ]);
+  await unit.overlayd('init');
+  await peer.overlayd('join', tokenIn(await unit.overlayd('invite')));
   const { host, service } = unit;
   const [router, witness] = [peer.host.addContainer(), host.addContainer()];
   router.ip('address', 'add', 'fe80::99/64', 'dev', 'eth0', 'nodad');
@@ -37,23 +41,18 @@ unitTest('a restart lets no container become the router of the host', async (t) 
     return !hasAddress && host.ip('-6', 'route', 'show', 'dev', 'tap0') === configured;
   };
 
-  await t.test('the filter holds between the two daemons', async (sub) => {
-    sub.ok(await isUnaffected());
-    await unit.beginRestart();
-    sub.ok(await isUnaffected(), 'the host ignores the advertisement that the old daemon forwards');
-    await unit.finishRestart();
-    sub.ok(await isUnaffected());
-  });
+  await unit.useProgram(MAIN);
+  for (const what of ['an upgrade from the previous release', 'a restart'])
+    await t.test(`the filter holds between the two daemons of ${what}`, async (sub) => {
+      sub.ok(await isUnaffected());
+      await unit.beginRestart();
+      sub.ok(await isUnaffected(), 'the host ignores the advertisement that the old daemon forwards');
+      await unit.finishRestart();
+      sub.match(unit.log(), LOGGED.takenOver);
+      sub.ok(await isUnaffected());
+    });
 
-  await t.test('after a downgrade, 0.7.0 has its own filter', async (sub) => {
-    await unit.useProgram(released, nodeOfReleases());
-    await unit.beginRestart();
-    await unit.finishRestart();
-    sub.match(await nft(host.namespace, 'list tables'), 'overlayd-taps-4789');
-    sub.ok(await isUnaffected());
-  });
-
-  await t.test('the doctor finds the routes that the upgrade from 0.7.0 lets in', async (sub) => {
+  await t.test('the doctor finds the routes that an advertisement has left', async (sub) => {
     const at = new Terminal(host, {
       inside: (argv) => service.systemd.inside(argv),
       environment: { OVERLAYD_SOCKET: SOCKET },
@@ -64,11 +63,9 @@ unitTest('a restart lets no container become the router of the host', async (t) 
       check: 'tap-route',
       what: /from a container on tap0.*fd99::\/64, ::\/0 via fe80::/,
       async mishap() {
-        await unit.useProgram(MAIN);
-        await unit.beginRestart();
+        // This route lets the next advertisement pass the filter.
+        host.ip('-6', 'route', 'add', 'default', 'via', 'fe80::99', 'dev', 'tap0', 'proto', 'ra');
         await isUnaffected();
-        await unit.finishRestart();
-        sub.match(unit.log(), LOGGED.takenOver, 'the upgrade has a handover');
       },
       works: isUnaffected,
     });

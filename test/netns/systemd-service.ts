@@ -47,7 +47,6 @@ ProtectHome=no
 const STANDBY = {
   ...shipped('overlayd-standby.socket'),
   ...shipped('overlayd-standby@.service'),
-  'overlayd-standby.socket.d/test.conf': '[Unit]\nConditionPathExists=\n',
   'overlayd-standby@.service.d/test.conf': `[Service]\nExecStart=\nExecStart=${PACKAGING}standby.sh\n`,
 };
 
@@ -55,7 +54,6 @@ const STANDBY = {
 export const helperUnits = (): Record<string, string> => ({
   ...shipped('overlayd-names.socket'),
   ...shipped('overlayd-names@.service'),
-  'overlayd-names.socket.d/test.conf': '[Unit]\nConditionPathExists=\n',
   'overlayd-names@.service.d/test.conf': `[Service]\nExecStart=\nExecStart=${process.execPath} ${HELPER}\nProtectHome=no\nPrivateTmp=no\n`,
 });
 

@@ -34,6 +34,11 @@ export function unitTest(title: string, body: (t: Test) => Promise<void>): void 
   rootTest(title, testbedProblem()?.message ?? systemdProblem() ?? missing(programs), body);
 }
 
+/** The settings of a drop-in that run another main.js, such as that of a release. */
+export function commandsOfProgram(directory: string, program: string): string {
+  return commandsOfCheckout(join(directory, 'overlayd.yaml')).replace(MAIN, program);
+}
+
 export interface Guest {
   readonly place: Container;
   readonly ip: string;
@@ -155,8 +160,8 @@ TimeoutStartSec=infinity
 
   /** Lets the next start run another main.js, such as that of a release. */
   useProgram(program: string, node = process.execPath): Promise<void> {
-    const commands = commandsOfCheckout(this.#file('overlayd.yaml'));
-    return this.addDropIn(commands.replace(`${process.execPath} ${MAIN}`, `${node} ${program}`));
+    const commands = commandsOfProgram(this.service.systemd.directory, program);
+    return this.addDropIn(commands.replace(process.execPath, node));
   }
 
   async untilState(state: string): Promise<void> {

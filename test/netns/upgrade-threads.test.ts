@@ -1,33 +1,19 @@
-/**
- * Upgrades hosts of 0.6.0 with several packet threads, whose TAPs have several queues, under their running
- * containers. Then it changes the setting `workers`.
- */
+/** Upgrades hosts with assistants under their running containers, and then changes the setting `workers`. */
 import tap from 'tap';
-import type { Test } from 'tap';
-import type { Container, Host } from '../../agent/demo/hosts.ts';
-import { until } from '../../agent/demo/process.ts';
 import { statusApi } from '../../agent/inspect/status/api.ts';
-import { buildRelease, nodeOfReleases } from '../released/build.ts';
+import { buildRelease } from '../released/build.ts';
+import { PREVIOUS } from '../released/samples.ts';
 import { testbedFor } from './cluster.ts';
 import { reaches } from './kubernetes-nodes.ts';
 import { SteadyConnections, connectionsTo, startEcho } from './steady-connections.ts';
-import { WAIT_MS, tokenIn } from './tokens.ts';
-import { UnitHost, checkHandover, unitTest } from './unit-hosts.ts';
+import { tokenIn } from './tokens.ts';
+import { UnitHost, checkHandover, commandsOfProgram, unitTest } from './unit-hosts.ts';
 import type { Guest } from './unit-hosts.ts';
 
 tap.setTimeout(900_000);
 
-/** With a TCP and a UDP connection each, some flow is almost certain to reach each of three queues. */
-const PAIRS = 12;
-
 function runRelease(directory: string): string {
-  const command = `${nodeOfReleases()} ${buildRelease('ee1ccfb')} run --config ${directory}/overlayd.yaml`;
-  return `ExecStart=\nExecStart=${command} --workers 3\nKillMode=mixed\nRestartKillSignal=SIGTERM`;
-}
-
-/** The attached and the detached queues of a multi-queue TAP. */
-function queuesOf(place: Host | Container, name: string): string | undefined {
-  return /numqueues \d+ numdisabled \d+/.exec(place.ip('-d', 'link', 'show', name))?.[0];
+  return `${commandsOfProgram(directory, buildRelease(PREVIOUS))}\nEnvironment=OVERLAYD_WORKERS=3`;
 }
 
 function macvlanOf({ host }: UnitHost): Guest {
@@ -37,20 +23,7 @@ function macvlanOf({ host }: UnitHost): Guest {
 
 async function connect(connections: SteadyConnections, what: string, from: Guest, to: Guest): Promise<void> {
   await Promise.all([startEcho(to.place), reaches(from.place, to.ip)]);
-  const pairs = Array.from({ length: PAIRS }, (_, pair) => connectionsTo(`${what} ${pair}`, [to.ip]));
-  connections.start(from.place, pairs.flat());
-}
-
-async function checkOneQueue(t: Test, unit: UnitHost, guest: Guest): Promise<void> {
-  const queues = (): unknown[] => [
-    queuesOf(guest.place, 'eth0'),
-    queuesOf(unit.host, 'tap0'),
-    queuesOf(unit.host, 'overlayd0'),
-  ];
-  const one = 'numqueues 1 numdisabled 0';
-  // systemd closes descriptors in the background.
-  await until('one queue is left', WAIT_MS, () => queues()[0] === one).catch(() => undefined);
-  t.strictSame(queues(), [one, one, one]);
+  connections.start(from.place, connectionsTo(what, [to.ip]));
 }
 
 unitTest('containers keep their interfaces when the number of threads changes', async (t) => {
@@ -67,18 +40,10 @@ unitTest('containers keep their interfaces when the number of threads changes', 
   await connect(connections, 'own TAP', client, server);
   await connect(connections, 'macvlan', macvlanOf(a), macvlanOf(b));
   t.strictSame(await connections.stalled(), []);
-  for (const queues of [queuesOf(server.place, 'eth0'), queuesOf(b.host, 'tap0')])
-    t.equal(queues, 'numqueues 3 numdisabled 0', '0.6.0 has opened three queues');
 
-  await t.test('an upgrade with a restart, in which systemd keeps all queues', async (sub) => {
-    const heldBefore = await b.service.held();
+  await t.test('an upgrade with a handover', async (sub) => {
     await b.addDropIn('Environment=OVERLAYD_WORKERS=3');
-    await b.beginRestart();
-    sub.equal(queuesOf(server.place, 'eth0'), 'numqueues 3 numdisabled 0');
-    await b.finishRestart();
-    sub.strictSame(await connections.stalled(), []);
-    await checkOneQueue(sub, b, server);
-    sub.equal(await b.service.held(), heldBefore - 2, 'systemd still holds one queue');
+    await checkHandover(sub, [b], connections);
   });
 
   await t.test('an upgrade with a stop, after which the helper opens the TAP', async (sub) => {
@@ -86,7 +51,6 @@ unitTest('containers keep their interfaces when the number of threads changes', 
     await a.addDropIn('');
     await a.service.systemctl('start');
     sub.strictSame(await connections.stalled(), []);
-    await checkOneQueue(sub, a, client);
   });
 
   await t.test('the upgraded host with assistants has the fast path and encrypts', async (sub) => {
@@ -102,7 +66,6 @@ unitTest('containers keep their interfaces when the number of threads changes', 
       for (const unit of [a, b]) await unit.addDropIn(`Environment=OVERLAYD_WORKERS=${workers}`);
       await checkHandover(sub, [a, b], connections);
       sub.has(await a.api.ask(statusApi.status), { workers });
-      await checkOneQueue(sub, b, server);
     });
 
   await t.test("the doctor's fix for a value without effect works", async (sub) => {

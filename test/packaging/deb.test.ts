@@ -16,6 +16,7 @@ import { missing, rootTest } from '../netns/guard.ts';
 import { callPlugin, cniCall } from '../netns/plugin-script.ts';
 import { JOURNAL_UNIT, SystemdHost, systemdProblem } from '../netns/systemd-host.ts';
 import { buildProblem, buildRelease } from '../released/build.ts';
+import { PREVIOUS } from '../released/samples.ts';
 import { filesAndUnits, kernelObjects } from './leftovers.ts';
 import { checkProgramFiles } from './program-files.ts';
 
@@ -24,7 +25,6 @@ tap.setTimeout(900_000);
 const PACKAGING = fileURLToPath(new URL('../../../packaging/', import.meta.url));
 const CONFIG = '/etc/overlayd/overlayd.yaml';
 const POLICY = '/usr/sbin/policy-rc.d';
-const RELEASE = '44cb0b2';
 
 async function buildPackage(packaging: string, directory: string): Promise<string> {
   mkdirSync(directory, { recursive: true });
@@ -39,9 +39,9 @@ rootTest(
   testbedProblem()?.message ??
     systemdProblem() ??
     missing(['curl', 'dpkg-deb', 'iptables', 'nft', 'findmnt']) ??
-    buildProblem(RELEASE),
+    buildProblem(PREVIOUS),
   async (t) => {
-    const releasedPackaging = join(buildRelease(RELEASE), '../../../packaging');
+    const releasedPackaging = join(buildRelease(PREVIOUS), '../../../packaging');
     const testbed = new Testbed();
     t.teardown(() => testbed.close());
     const host = testbed.addHost();
@@ -121,10 +121,7 @@ rootTest(
       configure();
       await work();
       sub.not(await version(), VERSION);
-      sub.match(
-        await must('dpkg', '-i', current),
-        /overlayd was upgraded and restarted.*\nDNS queries .* because 0\.1\.0 does not keep/,
-      );
+      sub.match(await must('dpkg', '-i', current), 'overlayd was upgraded and restarted');
       sub.equal(await version(), VERSION, 'the new version runs');
       sub.equal(await must('cat', CONFIG), config.trim(), 'with the configuration that was there');
     });

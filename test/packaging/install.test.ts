@@ -56,16 +56,14 @@ void tap.test('5.7 a host where it is installed', async (t) => {
   accessSync(join(root, launcher), constants.X_OK);
   accessSync(join(root, 'opt/overlayd/sweep'), constants.X_OK);
   accessSync(join(root, program), constants.X_OK);
-  const standby = enabled('sockets', 'overlayd-standby.socket');
-  const needed = /^ConditionPathExists=(\S+)$/m.exec(standby)?.[1] ?? '';
-  accessSync(join(root, needed), constants.X_OK);
-  t.match(readFileSync(join(units, 'overlayd-standby@.service'), 'utf8'), `ExecStart=${needed}\n`);
+  t.match(enabled('sockets', 'overlayd-standby.socket'), /^Accept=yes$/m);
+  const standby = /^ExecStart=(\S+)$/m.exec(
+    readFileSync(join(units, 'overlayd-standby@.service'), 'utf8'),
+  )![1]!;
+  accessSync(join(root, standby), constants.X_OK);
   accessSync(join(root, 'opt/overlayd/names-helper'), constants.X_OK);
   accessSync(join(root, 'opt/overlayd/build/agent/overlay/names/helper.js'));
-  t.match(
-    enabled('sockets', 'overlayd-names.socket'),
-    /^ConditionPathExists=\/opt\/overlayd\/names-helper$/m,
-  );
+  t.match(enabled('sockets', 'overlayd-names.socket'), /^Accept=yes$/m);
   t.match(execFileSync(join(root, program), ['--help'], { encoding: 'utf8' }), /docker-command/);
   t.match(
     spawnSync(join(root, 'opt/overlayd/cleanup'), { encoding: 'utf8' }),

@@ -31,7 +31,11 @@ void tap.test('5.7 what the daemon relies on', async (t) => {
   t.strictSame(values('StartLimitIntervalSec'), ['0'], 'however fast it fails: it is tried again');
   t.ok(UNIT.indexOf('StartLimitIntervalSec=') < UNIT.indexOf('[Service]'), 'a key of [Unit]');
   t.strictSame(values('KillMode'), ['process'], 'the old daemon outlives the launcher');
-  t.strictSame(values('RestartKillSignal'), ['SIGINT'], 'released daemons stop cleanly at this signal');
+  t.strictSame(
+    values('RestartKillSignal'),
+    ['SIGINT'],
+    'a daemon without the launcher stops cleanly at this signal',
+  );
   t.strictSame(values('ExecReload'), ['/opt/overlayd/reload $MAINPID']);
   t.ok(
     Number.parseInt(values('WatchdogSec')[0] ?? '', 10) * 0.75 > 60,

@@ -1,4 +1,4 @@
-/** Upgrades, a downgrade and a removal of the real packages, under the systemd and journal of Debian 13. */
+/** Upgrades and a removal of the real packages, under the systemd and journal of Debian 13. */
 import { existsSync, mkdirSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -9,6 +9,7 @@ import { rootTest } from '../netns/guard.ts';
 import { WAIT_MS, tokenIn } from '../netns/tokens.ts';
 import { DAEMON_PATTERN, LOGGED } from '../netns/unit-hosts.ts';
 import { buildRelease } from '../released/build.ts';
+import { PREVIOUS } from '../released/samples.ts';
 
 const DEBIAN = fileURLToPath(new URL('.cache/debian13/root', PROGRAM_ROOT));
 const PROBLEM = bareHostsProblem() ?? (existsSync(DEBIAN) ? undefined : `Debian 13 is not in ${DEBIAN}`);
@@ -18,11 +19,11 @@ const HOLD = `ExecStartPre=/bin/sh -c 'while [ -e /run/hold ]; do sleep 0.1; don
 async function buildBoth(directory: string): Promise<void> {
   const old = join(directory, 'old');
   mkdirSync(old);
-  await buildPackage(old, join(buildRelease('ee1ccfb'), '../../../packaging/deb.sh'));
+  await buildPackage(old, join(buildRelease(PREVIOUS), '../../../packaging/deb.sh'));
   await buildPackage(directory);
 }
 
-rootTest('only an upgrade between new packages leaves a process that forwards', PROBLEM, async (t) => {
+rootTest('an upgrade leaves a process that forwards', PROBLEM, async (t) => {
   const { a, b } = await startBareHosts(t, buildBoth, { system: DEBIAN });
   await Promise.all([shell(a, 'dpkg -i ./*.deb'), shell(b, 'dpkg -i old/*.deb')]);
   await shell(b, `printf '[Service]\\n%s\\n' "${HOLD}" | install -D -m 644 /dev/stdin ${DROP_IN}`);
@@ -47,15 +48,10 @@ rootTest('only an upgrade between new packages leaves a process that forwards', 
     );
   await until('the server is reached', WAIT_MS, isReached);
 
-  for (const [what, file, handsOver] of [
-    ['the upgrade from 0.6.0', './*.deb', false],
-    ['a later upgrade', './*.deb', true],
-    ['the downgrade to 0.6.0', 'old/*.deb', false],
-    ['the return from 0.6.0', './*.deb', false],
-  ] as const) {
-    const installed = shell(b, `touch /run/hold && dpkg -i ${file}`);
+  for (const what of ['the upgrade from the previous release', 'a later upgrade']) {
+    const installed = shell(b, 'touch /run/hold && dpkg -i ./*.deb');
     await untilHeld();
-    t.strictSame([await daemonCount(), await isReached()], [Number(handsOver), handsOver], `during ${what}`);
+    t.strictSame([await daemonCount(), await isReached()], [1, true], `during ${what}`);
     await shell(b, 'rm /run/hold');
     await installed;
     await until(`the server is reached after ${what}`, WAIT_MS, isReached);

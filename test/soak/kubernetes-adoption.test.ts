@@ -1,4 +1,4 @@
-/** Helm takes over a cluster that runs the manifest and the image of release 0.3.0, with a Docker host. */
+/** Helm takes over a cluster that runs the previous release's manifest and image, with a Docker host. */
 import { join } from 'node:path';
 import { runNow, until } from '../../agent/demo/process.ts';
 import { checkChartUpgrade, keepingSecret } from '../kubernetes/chart-steps.ts';
@@ -8,12 +8,10 @@ import { joinDockerHost } from '../kubernetes/docker-steps.ts';
 import { helmProblem } from '../kubernetes/helm.ts';
 import { STEP_MS } from '../kubernetes/node.ts';
 import { rolledOut } from '../kubernetes/operation-steps.ts';
-import { checkSpeakers, startSpeakers } from '../kubernetes/speaker.ts';
 import { startPods } from '../kubernetes/workloads.ts';
 import { rootTest } from '../netns/guard.ts';
 import { buildProblem, buildRelease } from '../released/build.ts';
-
-const RELEASE = '762d6c3';
+import { PREVIOUS } from '../released/samples.ts';
 
 async function installRelease(cluster: KubernetesCluster, packaging: string): Promise<void> {
   const archive = join(cluster.testbed.scratch, 'release.tar');
@@ -23,13 +21,12 @@ async function installRelease(cluster: KubernetesCluster, packaging: string): Pr
   await rolledOut(cluster);
 }
 
-const problem = kubernetesProblem() ?? helmProblem() ?? buildProblem(RELEASE);
-rootTest('the chart adopts and upgrades an installation of 0.3.0', problem, async (t) => {
-  const packaging = join(buildRelease(RELEASE), '../../../packaging');
+const problem = kubernetesProblem() ?? helmProblem() ?? buildProblem(PREVIOUS);
+rootTest('the chart adopts and upgrades an installation of the previous release', problem, async (t) => {
+  const packaging = join(buildRelease(PREVIOUS), '../../../packaging');
   const cluster = await new KubernetesCluster(t, { proxyMode: 'iptables' }).start();
   const [first, second] = cluster.nodes;
   await installRelease(cluster, packaging);
-  t.match(await first.exec('ss', '-Hltn'), ':7946 ', "the release has MetalLB's port");
   const [client, far] = await startPods(cluster, [
     { name: 'client', node: first },
     { name: 'far', node: second },
@@ -46,12 +43,6 @@ rootTest('the chart adopts and upgrades an installation of 0.3.0', problem, asyn
 
   await keepingSecret(t, cluster, () => cluster.installChart({}, '--take-ownership', '--server-side=false'));
   await rolledOut(cluster);
-  t.notMatch(
-    await cluster.kubectl('-n', 'kube-system', 'get', 'ds/overlayd', '-o', 'yaml'),
-    /^  minReadySeconds/m,
-  );
-  await startSpeakers(cluster, cluster.nodes);
-  await t.test('the Nodes have left their port to MetalLB', (t) => checkSpeakers(t, cluster));
   await t.test('a later upgrade changes fields that kubectl has set', (t) =>
     checkChartUpgrade(t, cluster, { metrics: { enabled: true } }),
   );

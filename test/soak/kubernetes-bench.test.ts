@@ -10,13 +10,14 @@ import { kubernetesProblem } from '../kubernetes/cluster.ts';
 import { testbedFor } from '../netns/cluster.ts';
 import { missing, rootTest } from '../netns/guard.ts';
 import { buildProblem } from '../released/build.ts';
+import { PREVIOUS } from '../released/samples.ts';
 
 rootTest(
   'the benchmark measures pods, services, egress hosts, applications, a busy host and the last release',
-  kubernetesProblem() ?? buildProblem('71c9094') ?? missing(['iperf3', 'nginx', 'redis-server', 'wrk']),
+  kubernetesProblem() ?? buildProblem(PREVIOUS) ?? missing(['iperf3', 'nginx', 'redis-server', 'wrk']),
   async (t) => {
     const rows = COMPARISONS.filter(({ id }) => /^(pods|service|egress|apps-encrypted|busy)\//.test(id));
-    rows.push(...commitComparisons([], '71c9094a').filter(({ id }) => id === 'encrypted/tcp1'));
+    rows.push(...commitComparisons([], PREVIOUS).filter(({ id }) => id === 'encrypted/tcp1'));
     const { values, failures } = await runRounds(rows, {
       runs: 1,
       seconds: 1,

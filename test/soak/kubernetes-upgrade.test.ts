@@ -1,6 +1,6 @@
 /**
- * Helm upgrades a real installation of a release under traffic, and then rolls out with each strategy.
- * The output has the pauses of the traffic.
+ * Helm upgrades a real installation of the previous release under traffic, and then rolls out with each
+ * strategy. The output has the pauses of the traffic.
  */
 import { join } from 'node:path';
 import type { Test } from 'tap';
@@ -14,23 +14,22 @@ import { startPods } from '../kubernetes/workloads.ts';
 import type { Pod } from '../kubernetes/workloads.ts';
 import { rootTest } from '../netns/guard.ts';
 import { buildProblem, buildRelease } from '../released/build.ts';
+import { PREVIOUS } from '../released/samples.ts';
 
-/** The release, whether its network is encrypted, and the chart's values for the upgrade. */
+/** Whether the network is encrypted, and the chart's values for the upgrade. */
 const CASES = [
-  ['176d79d', false, {}],
-  ['176d79d', true, { updateStrategy: HANDOVER }],
-  ['71c9094', true, {}],
-  ['a1cfed7', false, {}],
+  [false, {}],
+  [true, { updateStrategy: HANDOVER }],
 ] as const;
 const REQUEST_PAUSE_MS = 100;
 
-for (const [release, encrypted, upgradeValues] of CASES) {
-  const problem = kubernetesProblem() ?? helmProblem() ?? buildProblem(release);
+for (const [encrypted, upgradeValues] of CASES) {
+  const problem = kubernetesProblem() ?? helmProblem() ?? buildProblem(PREVIOUS);
   rootTest(
-    `rollouts of ${encrypted ? 'an encrypted' : 'an unencrypted'} pod network of ${release}`,
+    `rollouts of ${encrypted ? 'an encrypted' : 'an unencrypted'} pod network of the previous release`,
     problem,
     async (t) => {
-      const packaging = join(buildRelease(release), '../../../packaging');
+      const packaging = join(buildRelease(PREVIOUS), '../../../packaging');
       const cluster = await new KubernetesCluster(t, { proxyMode: 'iptables' }).start();
       const [earlier, current] = ['release.tar', 'overlayd.tar'].map((name) =>
         join(cluster.testbed.scratch, name),

@@ -1,7 +1,7 @@
 /**
- * The closed cluster of rolling-upgrade.ts, installed from the Debian package of a release. The server and an
- * ephemeral instance have public addresses. The hosts home and cabin are behind two routers, so their traffic
- * is relayed.
+ * The closed cluster of rolling-upgrade.test.ts, installed from the Debian package of the previous release.
+ * The server and an ephemeral instance have public addresses. The hosts home and cabin are behind two
+ * routers, so their traffic is relayed. The instance and the cabin are workers.
  */
 import { mkdirSync } from 'node:fs';
 import { join } from 'node:path';
@@ -14,7 +14,7 @@ import { ECHO_PORT } from '../netns/steady-connections.ts';
 import type { SystemdHost } from '../netns/systemd-host.ts';
 import { WAIT_MS, tokenIn } from '../netns/tokens.ts';
 import { buildRelease } from '../released/build.ts';
-import type { Release } from '../released/samples.ts';
+import { PREVIOUS } from '../released/samples.ts';
 
 export const PUBLIC_HOSTS = ['server', 'instance'] as const;
 export const HOSTS = [...PUBLIC_HOSTS, 'home', 'cabin'] as const;
@@ -33,21 +33,14 @@ const LOG_DROP_IN = '/etc/systemd/system/overlayd.service.d/log.conf';
 export type HostName = (typeof HOSTS)[number];
 export type Hosts = Readonly<Record<HostName, SystemdHost>>;
 
-export interface Origin {
-  readonly commit: Release;
-  readonly version: string;
-  /** The role of the instance and of the cabin. */
-  readonly role: 'admin' | 'worker';
-}
-
 export interface Cluster {
   readonly hosts: Hosts;
   /** The LAN of the host home. */
   readonly lan: Home;
 }
 
-export async function formCluster(t: Test, from: Origin, fastPath: string): Promise<Cluster> {
-  const cluster = await startHosts(t, from);
+export async function formCluster(t: Test, fastPath: string): Promise<Cluster> {
+  const cluster = await startHosts(t);
   const { hosts } = cluster;
   await Promise.all(
     Object.values(hosts).map(async (host) => {
@@ -61,26 +54,24 @@ export async function formCluster(t: Test, from: Origin, fastPath: string): Prom
 
   const admit = async (name: HostName, command: string): Promise<string> =>
     shell(hosts[name], `overlayd join ${tokenIn(await shell(hosts.server, `overlayd ${command}`))}`);
-  const roleWith = (networks: string): string => (from.role === 'worker' ? `--worker ${networks}` : '');
   await shell(hosts.server, 'overlayd init');
-  await admit('instance', `invite --reusable --ephemeral ${roleWith('')}`);
+  await admit('instance', 'invite --reusable --ephemeral --worker');
 
   // Networks are encrypted by default as soon as a host is behind a router.
   for (const [network, { flags }] of Object.entries(NETWORKS))
     await shell(hosts.server, `overlayd networks create ${network} ${flags}`);
   await admit('home', 'invite');
-  await admit('cabin', `invite ${roleWith('--networks web,vault')}`);
+  await admit('cabin', 'invite --worker --networks web,vault');
   await untilAllAlive(hosts);
 
   for (const network of POLICED) await applyRules(hosts.server, network, RULES);
   return cluster;
 }
 
-async function startHosts(t: Test, from: Origin): Promise<Cluster> {
-  // Until the next version is set, both packages have the same file name.
+async function startHosts(t: Test): Promise<Cluster> {
   const start = await bareHostStarter(t, async (directory) => {
     for (const name of ['released', 'current']) mkdirSync(join(directory, name));
-    const releasedScript = join(buildRelease(from.commit), '../../../packaging/deb.sh');
+    const releasedScript = join(buildRelease(PREVIOUS), '../../../packaging/deb.sh');
     await buildPackage(join(directory, 'released'), releasedScript);
     await buildPackage(join(directory, 'current'));
   });

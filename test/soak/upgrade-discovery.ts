@@ -1,6 +1,7 @@
 /**
- * The discovery of rolling-upgrade.ts. Each host has a proxy for the network web, which lists the containers
- * of all hosts. The server also has one for the network vault, which must never list a worker's container.
+ * The discovery of rolling-upgrade.test.ts. Each host has a proxy for the network web, which lists the
+ * containers of all hosts. The server also has one for the network vault, which must never list a worker's
+ * container.
  */
 import { isDeepStrictEqual } from 'node:util';
 import type { Test } from 'tap';

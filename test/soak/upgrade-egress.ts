@@ -1,7 +1,7 @@
 /**
- * The egress hosts of rolling-upgrade.ts. The server forwards to a site of the internet, on an encrypted and
- * an unencrypted network, and the host home forwards to a NAS in its LAN. No other host has a route to these
- * machines, so their connections pass only via the egress host.
+ * The egress hosts of rolling-upgrade.test.ts. The server forwards to a site of the internet, on an encrypted
+ * and an unencrypted network, and the host home forwards to a NAS in its LAN. No other host has a route to
+ * these machines, so their connections pass only via the egress host.
  */
 import type { Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';

@@ -1,6 +1,6 @@
 /**
- * The short connections of rolling-upgrade.ts, which open before, during and after each handover. They go to
- * containers, virtual IPs and published ports, and via the egress hosts. None is repeated.
+ * The short connections of rolling-upgrade.test.ts, which open before, during and after each handover. They
+ * go to containers, virtual IPs and published ports, and via the egress hosts. None is repeated.
  *
  * Each unencrypted network gets the service pool-NETWORK, with a backend on both public hosts. After its
  * upgrade, a host's kernel opens the connections to that service.

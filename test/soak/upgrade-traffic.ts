@@ -1,7 +1,7 @@
 /**
- * The containers, lasting connections and new requests of rolling-upgrade.ts. Each host of a network has the
- * container NETWORK-HOST, and all but the server's form a service. On each network with rules, a stranger on
- * the instance keeps trying the server's container, which denies it.
+ * The containers, lasting connections and new requests of rolling-upgrade.test.ts. Each host of a network has
+ * the container NETWORK-HOST, and all but the server's form a service. On each network with rules, a stranger
+ * on the instance keeps trying the server's container, which denies it.
  */
 import type { Test } from 'tap';
 import type { Host } from '../../agent/demo/hosts.ts';

@@ -6,9 +6,6 @@
  * connecting to its socket, and keeps that connection open. The old process then stands by. It takes the lock
  * again if the connection closes, because its successor has crashed or was deleted. It never asks, so two
  * processes cannot take turns forever.
- *
- * The asking process writes one byte, to say that it can take over a running data path (messages.ts).
- * Versions up to 0.6.0 write nothing, and need the port and the TAPs to be free.
  */
 import { statSync, writeFileSync } from 'node:fs';
 import { connect, createServer } from 'node:net';
@@ -29,8 +26,8 @@ import { podDirectory } from '../../platform/store/pod-files.ts';
 
 const POLL_MS = 20;
 const READY_POLL_MS = 250;
-/** The time for the byte of the asking process to arrive. The daemon still runs meanwhile. */
-const GREETING_MS = 250;
+/** A process that only tests the socket has closed its connection after this time. */
+const ASKING_MIN_MS = 250;
 /**
  * A daemon that has resumed runs at least this long, although its successor is restarted at once. The fast
  * path needs one probe of each pod before it can carry the next ones through a handover, and the kubelet's
@@ -72,10 +69,6 @@ export class PodTurn {
   /** Resolves when another process wants to run the daemon. Read it after `take`. */
   get asked(): Promise<'handover'> {
     return this.#turn!.asked;
-  }
-
-  get canSuccessorTakeOver(): boolean {
-    return (this.#successor?.bytesRead ?? 0) > 0;
   }
 
   /** Resolves when the process that has asked is gone. */
@@ -190,6 +183,7 @@ export class PodTurn {
 
     const socket = held(connect(this.#socket), () => this.#predecessors.delete(holder));
     this.#predecessors.set(holder, socket);
+    // Until 0.10.0: a daemon of 0.8.0 keeps forwarding only for a process that writes a byte.
     socket.write('1');
   }
 
@@ -203,7 +197,7 @@ export class PodTurn {
           return;
         }
 
-        const timer = setTimeout(resolve, Math.max(GREETING_MS, earliestMs - monotonicMs()), 'handover');
+        const timer = setTimeout(resolve, Math.max(ASKING_MIN_MS, earliestMs - monotonicMs()), 'handover');
         this.#successor = held(socket, () => {
           clearTimeout(timer);
           this.#successor = undefined;

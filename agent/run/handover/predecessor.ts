@@ -8,7 +8,7 @@ import type { Received } from '../../platform/io/sockets/message-socket.ts';
 import { closeAll } from '../../platform/io/sockets/passed-descriptors.ts';
 import type { DescriptorStore } from '../../platform/io/tap/descriptor-store.ts';
 import { waitUntil } from '../../cluster/enrolment/wait.ts';
-import { handoverSocket, hasSameSettings, messageSchema } from './messages.ts';
+import { handoverSocket, messageSchema, settingsDigest } from './messages.ts';
 import type { Message, PuntMessage } from './messages.ts';
 
 /** A process that sends nothing during this many checks is hung. A stall of this one delays the checks. */
@@ -51,7 +51,7 @@ export class Predecessor {
 
     await waitUntil(Infinity, () => predecessor.#settings !== undefined || !socket.isOpen, { ref: true });
     const settings = predecessor.#settings;
-    if (hasSameSettings(config, settings)) {
+    if (settings === settingsDigest(config)) {
       for (const [name, fds] of predecessor.#descriptors) store.inherit(name, fds);
       log.info({}, 'the previous run forwards until this one is ready');
       return predecessor;

@@ -2,9 +2,8 @@
  * Reports the IPv6 routes that this host has learnt from a container's router advertisements, on an interface
  * on which the operator has not asked for that (io/tap/tap-isolation.ts).
  *
- * One advertisement that arrives while the reverse path filter (local/tap-filter.ts) is missing is enough, as
- * during the handover from version 0.7.0. Its route lets all later packets pass the filter, so the container
- * can renew the route for ever.
+ * One advertisement that arrives while the reverse path filter (local/tap-filter.ts) is missing is enough.
+ * Its route lets all later packets pass the filter, so the container can renew the route for ever.
  */
 import { cidrContains, lengthOf } from '../../../../proto/prefix.ts';
 import type { Finding } from '../../../platform/base/findings/finding.ts';

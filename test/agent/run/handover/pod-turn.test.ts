@@ -105,7 +105,7 @@ void tap.test('a process that has asked asks again if a third one gets the lock 
   old.release();
   const third = start();
   await third.take(never, log);
-  await until('the third process is asked', 10_000, () => third.canSuccessorTakeOver);
+  await third.asked;
 
   third.release();
   t.ok(await taken);

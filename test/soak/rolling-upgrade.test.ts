@@ -1,20 +1,21 @@
 /**
- * A closed cluster of a release is upgraded host by host under traffic, with the Debian packages, systemd
- * and Docker. The same checks run before the first upgrade and after each one. The output has the longest
- * pause of each step.
+ * A closed cluster of the previous release is upgraded host by host under traffic, with the Debian packages,
+ * systemd and Docker. The same checks run before the first upgrade and after each one. The output has the
+ * longest pause of each step.
  */
 import type { Test } from 'tap';
 import { until } from '../../agent/demo/process.ts';
 import type { Peer, Status } from '../../agent/inspect/status/schemas.ts';
 import type { Finding } from '../../agent/platform/base/findings/finding.ts';
 import { VERSION } from '../../agent/platform/base/version.ts';
+import { PREVIOUS_RELEASE } from '../../proto/versions.ts';
 import { bareHostsProblem, shell, untilPrinted } from '../docker/bare-hosts.ts';
 import { missing, rootTest } from '../netns/guard.ts';
 import { HOME_PROGRAMS } from '../netns/homes.ts';
 import { WAIT_MS } from '../netns/tokens.ts';
 import { LOGGED } from '../netns/unit-hosts.ts';
 import { buildProblem } from '../released/build.ts';
-import { isSince } from '../released/samples.ts';
+import { PREVIOUS } from '../released/samples.ts';
 import {
   HOSTS,
   LOG_FILE,
@@ -26,7 +27,7 @@ import {
   json,
   untilAllAlive,
 } from './upgrade-cluster.ts';
-import type { HostName, Hosts, Origin } from './upgrade-cluster.ts';
+import type { HostName, Hosts } from './upgrade-cluster.ts';
 import { Discovery } from './upgrade-discovery.ts';
 import { connectViaEgressHosts, setEgressHosts, wrongSources } from './upgrade-egress.ts';
 import type { EgressPath } from './upgrade-egress.ts';
@@ -39,17 +40,18 @@ type FastPathMode = 'on' | 'off';
 interface Scene {
   readonly hosts: Hosts;
   readonly traffic: Traffic;
-  /** Releases before 0.6.0 have neither egress hosts nor discovery. */
-  readonly egressPaths?: readonly EgressPath[];
-  readonly discovery?: Discovery;
-  /** Releases before 0.7.0 have no handover, so they may refuse a connection during their upgrade. */
-  readonly newConnections?: NewConnections;
+  readonly egressPaths: readonly EgressPath[];
+  readonly discovery: Discovery;
+  readonly newConnections: NewConnections;
 }
 
-export function rollingUpgradeTest(from: Origin, order: readonly HostName[], fastPath: FastPathMode): void {
-  const problem = bareHostsProblem() ?? missing([...HOME_PROGRAMS, 'curl']) ?? buildProblem(from.commit);
+rollingUpgradeTest(['server', 'instance', 'home', 'cabin'], 'on');
+rollingUpgradeTest(['instance', 'cabin', 'home', 'server'], 'off');
+
+function rollingUpgradeTest(order: readonly HostName[], fastPath: FastPathMode): void {
+  const problem = bareHostsProblem() ?? missing([...HOME_PROGRAMS, 'curl']) ?? buildProblem(PREVIOUS);
   rootTest(`an upgrade of ${order.join(', ')} with the fast path ${fastPath}`, problem, async (t) => {
-    const scene = await startScene(t, from, fastPath);
+    const scene = await startScene(t, fastPath);
     const { hosts } = scene;
     const before = await statusesOf(hosts);
     const check = async (step: string, upgraded: readonly HostName[]): Promise<void> => {
@@ -57,7 +59,7 @@ export function rollingUpgradeTest(from: Origin, order: readonly HostName[], fas
       await checkFastPath(t, hosts, fastPath, step);
       t.same(
         (await statusesOf(hosts)).map(({ identity, version }) => [identity, version]),
-        HOSTS.map((name, i) => [before[i]!.identity, upgraded.includes(name) ? VERSION : from.version]),
+        HOSTS.map((name, i) => [before[i]!.identity, upgraded.includes(name) ? VERSION : PREVIOUS_RELEASE]),
         `each host has its key and the expected version after ${step}`,
       );
     };
@@ -68,23 +70,20 @@ export function rollingUpgradeTest(from: Origin, order: readonly HostName[], fas
       await check(`the upgrade of ${name}`, order.slice(0, index + 1));
     }
 
-    await checkRoles(t, hosts, from);
+    await checkRoles(t, hosts);
     await checkDoctor(t, hosts);
     await checkNewRules(t, scene);
   });
 }
 
-async function startScene(t: Test, from: Origin, fastPath: FastPathMode): Promise<Scene> {
-  const cluster = await formCluster(t, from, fastPath);
+async function startScene(t: Test, fastPath: FastPathMode): Promise<Scene> {
+  const cluster = await formCluster(t, fastPath);
   const { hosts } = cluster;
-  if (!isSince(from.commit, 'ee1ccfb')) return { hosts, traffic: await startTraffic(t, hosts) };
 
   await setEgressHosts(cluster);
   const traffic = await startTraffic(t, hosts);
   const egressPaths = await connectViaEgressHosts(cluster, traffic);
   const discovery = await Discovery.start(t, hosts, traffic.containers);
-  if (!isSince(from.commit, '176d79d')) return { hosts, traffic, egressPaths, discovery };
-
   const newConnections = await NewConnections.start(t, hosts, traffic, egressPaths);
   return { hosts, traffic, egressPaths, discovery, newConnections };
 }
@@ -94,7 +93,6 @@ async function upgrade(t: Test, scene: Scene, name: HostName, mode: FastPathMode
   await shell(hosts[name], `: >${LOG_FILE}`);
   t.match(await install(hosts[name], 'current'), /was upgraded and restarted/, `apt restarts ${name}`);
   await untilAllAlive(hosts);
-  if (newConnections === undefined) return;
 
   const takeover = untilPrinted(hosts[name], `cat ${LOG_FILE}`, new RegExp(LOGGED.takenOver));
   await t.resolves(takeover, `the release hands over on ${name}`);
@@ -108,14 +106,10 @@ async function checkTraffic(t: Test, scene: Scene, step: string): Promise<void> 
   t.same(await failedRequests(hosts, traffic), [], `names and new connections work after ${step}`);
   t.same(await deniedPages(hosts), ['', ''], `the stored rules have held throughout ${step}`);
 
-  if (newConnections !== undefined)
-    t.same(await newConnections.failures(), [], `each new connection has worked throughout ${step}`);
-  if (egressPaths !== undefined)
-    t.same(await wrongSources(egressPaths), [], `new connections use the egress hosts after ${step}`);
-  if (discovery !== undefined) {
-    t.same(await discovery.outdatedProxies(), [], `the proxies follow new containers after ${step}`);
-    t.same(discovery.wrongLists(), [], `the proxies have kept their routes throughout ${step}`);
-  }
+  t.same(await newConnections.failures(), [], `each new connection has worked throughout ${step}`);
+  t.same(await wrongSources(egressPaths), [], `new connections use the egress hosts after ${step}`);
+  t.same(await discovery.outdatedProxies(), [], `the proxies follow new containers after ${step}`);
+  t.same(discovery.wrongLists(), [], `the proxies have kept their routes throughout ${step}`);
 
   const { name, silenceMs } = traffic.connections.takeLongestSilence();
   t.comment(`The longest pause of ${step} was ${silenceMs} ms (${name}).`);
@@ -138,11 +132,11 @@ function statusesOf(hosts: Hosts): Promise<Status[]> {
   return Promise.all(HOSTS.map((name) => json<Status>(hosts[name], 'status')));
 }
 
-async function checkRoles(t: Test, hosts: Hosts, from: Origin): Promise<void> {
+async function checkRoles(t: Test, hosts: Hosts): Promise<void> {
   const peers = await json<Peer[]>(hosts.server, 'peers');
   t.same(
     ['instance', 'cabin', 'home'].map((name) => peers.find((peer) => peer.name === name)?.role),
-    [from.role, from.role, 'admin'],
+    ['worker', 'worker', 'admin'],
     'each host has kept its role',
   );
 }
