@@ -6,6 +6,7 @@
 import { setTimeout as sleep } from 'node:timers/promises';
 import { parseArgs } from 'node:util';
 import { pino } from 'pino';
+import { VERSION } from '../../agent/platform/base/version.ts';
 import { monotonicMs, wallMs } from '../../agent/platform/base/clock.ts';
 import { systemRng } from '../../agent/platform/base/entropy.ts';
 import { newSeed, ready, signerOf, verifier } from '../../agent/platform/crypto/ed25519.ts';
@@ -60,7 +61,14 @@ async function openHost(ip: string, number: number): Promise<void> {
   }
   const capabilities = CAPABILITY.echo | CAPABILITY.relocation | CAPABILITY.relayed | CAPABILITY.relay;
   const vtep = { ip, port: DATA_PORT };
-  const meta = encodeMeta({ stateProtocolMin: 1, stateProtocolMax: 1, epoch, vtep, capabilities });
+  const meta = encodeMeta({
+    stateProtocolMin: 1,
+    stateProtocolMax: 1,
+    epoch,
+    vtep,
+    capabilities,
+    version: VERSION,
+  });
   const seeds = daemons.map((daemon) => ({ ip: daemon, port: GOSSIP_PORT }));
   const swim = new Swim(
     { name, addr: { ip, port: GOSSIP_PORT }, meta, seeds, ...PATIENT },

@@ -7,7 +7,7 @@
  * the token only if it has no objection because of its own networks.
  */
 import { WireError } from '../bytes.ts';
-import { CAPABILITY, hasCapability } from '../swim/meta.ts';
+import { CAPABILITY, decodeMeta, hasCapability } from '../swim/meta.ts';
 import type { TunnelPsk } from '../tunnel/psk.ts';
 import { isFounding } from './admission.ts';
 import type { Admission } from './admission.ts';
@@ -179,8 +179,7 @@ export class Joining {
     const formerCheckpoint = this.#parts.formerCheckpoint();
     const join: JoinMessage = {
       type: 'join',
-      supportsCheckpoints: true,
-      supportsRoles: true,
+      version: decodeMeta(swim.self.meta)?.version,
       ...(hasCapability(swim.self, CAPABILITY.node) && { needsAdmin: true }),
       ...(formerCheckpoint !== undefined && { formerCheckpoint }),
     };

@@ -12,10 +12,14 @@ import { SECRET_BYTES } from './token.ts';
 
 export interface JoinMessage {
   readonly type: 'join';
-  /** An issuer of an earlier version ignores this, and admits the sender at once. */
   readonly wantsSurvey?: true;
-  readonly supportsCheckpoints?: true;
-  readonly supportsRoles?: true;
+  /** The sender's version of overlayd. Releases up to 0.8.0 send none. */
+  readonly version?: string | undefined;
+  /**
+   * Until 0.10.0: a JOIN of 0.8.0 has no version either, so only this flag shows that a sender is older.
+   * Releases up to 0.4.0 do not announce roles.
+   */
+  readonly lacksRoles?: true;
   /** The sender is a Kubernetes Node, which cannot be a worker. */
   readonly needsAdmin?: true;
   /** Present if the sender has been in the cluster before: the number of its checkpoint, or 0. */
@@ -95,18 +99,23 @@ const REASONS: readonly Refusal['reason'][] = [
   'older-members',
   'worker-token',
 ];
-/** The only text of an issuer that older hosts print is a name: "the token was already used by NAME". */
+/**
+ * The reason `outdated` travels as `used`, with the request to upgrade in place of a host's name. That name
+ * is the only text of an issuer that every release prints: "the token was already used by NAME".
+ */
+const OUTDATED_NAME = /^NOBODY\.UPGRADE-OVERLAYD-ON-THIS-HOST\.The-cluster-needs-version-(.+)-or-newer$/;
 const outdated = (version: string): Refusal => ({
   reason: 'used',
   detail: `NOBODY.UPGRADE-OVERLAYD-ON-THIS-HOST.The-cluster-needs-version-${version}-or-newer`,
 });
 const JOIN_FLAG = {
   wantsSurvey: 1,
-  supportsCheckpoints: 2,
   formerCheckpoint: 4,
-  supportsRoles: 8,
   needsAdmin: 16,
+  version: 32,
 } as const;
+/** Until 0.10.0: an issuer of 0.8.0 refuses a JOIN that does not announce checkpoints (2) and roles (8). */
+const SUPPORTS = { checkpoints: 2, roles: 8 } as const;
 /** An age grows on its receiver, which must still be able to send and store it. */
 const AGE_MAX_MS = 2 ** 48;
 const HASH_BYTES = 32;
@@ -155,11 +164,8 @@ export function decodeMessage(bytes: Uint8Array): Message | undefined {
         hash: toHex(r.take(HASH_BYTES)),
         rejected: Array.from({ length: r.u8() }, () => readKey(r)),
       };
-    case 'refused': {
-      const reason = REASONS[r.u8()] ?? 'unavailable';
-      const detail = r.text(DETAIL_MAX_BYTES);
-      return { type, refusal: { reason, detail: isNodeName(detail) ? detail : '' } };
-    }
+    case 'refused':
+      return { type, refusal: readRefusal(r) };
     case 'forwarder':
       return { type, keyHex: readKey(r) };
     case 'age':
@@ -192,18 +198,27 @@ function readPort(r: ByteReader): number {
   return port;
 }
 
+function readRefusal(r: ByteReader): Refusal {
+  const reason = REASONS[r.u8()] ?? 'unavailable';
+  const text = r.text(DETAIL_MAX_BYTES);
+  const detail = isNodeName(text) ? text : '';
+  const needed = OUTDATED_NAME.exec(detail)?.[1];
+  return needed === undefined ? { reason, detail } : { reason: 'outdated', detail: needed };
+}
+
 function writeJoin(
   out: ByteWriter,
-  { wantsSurvey, supportsCheckpoints, formerCheckpoint, supportsRoles, needsAdmin }: JoinMessage,
+  { wantsSurvey, formerCheckpoint, lacksRoles, needsAdmin, version }: JoinMessage,
 ): void {
   const flags =
     (wantsSurvey ? JOIN_FLAG.wantsSurvey : 0) |
-    (supportsCheckpoints ? JOIN_FLAG.supportsCheckpoints : 0) |
-    (supportsRoles ? JOIN_FLAG.supportsRoles : 0) |
+    (lacksRoles ? 0 : SUPPORTS.checkpoints | SUPPORTS.roles) |
     (needsAdmin ? JOIN_FLAG.needsAdmin : 0) |
-    (formerCheckpoint === undefined ? 0 : JOIN_FLAG.formerCheckpoint);
-  if (flags !== 0) out.u8(flags);
+    (formerCheckpoint === undefined ? 0 : JOIN_FLAG.formerCheckpoint) |
+    (version === undefined ? 0 : JOIN_FLAG.version);
+  out.u8(flags);
   if (formerCheckpoint !== undefined) out.varint(formerCheckpoint);
+  if (version !== undefined) out.text(version);
 }
 
 function readJoin(r: ByteReader): JoinMessage {
@@ -211,9 +226,9 @@ function readJoin(r: ByteReader): JoinMessage {
   return {
     type: 'join',
     ...((flags & JOIN_FLAG.wantsSurvey) !== 0 && { wantsSurvey: true }),
-    ...((flags & JOIN_FLAG.supportsCheckpoints) !== 0 && { supportsCheckpoints: true }),
-    ...((flags & JOIN_FLAG.supportsRoles) !== 0 && { supportsRoles: true }),
+    ...((flags & SUPPORTS.roles) === 0 && { lacksRoles: true }),
     ...((flags & JOIN_FLAG.needsAdmin) !== 0 && { needsAdmin: true }),
     ...((flags & JOIN_FLAG.formerCheckpoint) !== 0 && { formerCheckpoint: r.varint() }),
+    ...((flags & JOIN_FLAG.version) !== 0 && { version: r.text(DETAIL_MAX_BYTES) }),
   };
 }

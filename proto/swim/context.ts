@@ -6,6 +6,7 @@ import type { KnownNodes } from '../memberlist/stream-parser.ts';
 import type { Bans } from './bans.ts';
 import type { Banned, SwimDelegate, SwimEvent, StreamAction, Transmit } from './interface.ts';
 import type { SwimSettings } from './options.ts';
+import type { OutdatedHosts } from './outdated-hosts.ts';
 import type { Relocations } from './relocation.ts';
 import type { Encryption } from './encryption.ts';
 import type { TimerHeap } from './timer-heap.ts';
@@ -30,6 +31,7 @@ export interface SwimContext {
   /** In simulations only. */
   readonly fault: FaultInjector | undefined;
   readonly bans: Bans;
+  readonly outdated: OutdatedHosts;
   /** Without it, a live member can't change its address, as in memberlist. */
   readonly relocations: Relocations | undefined;
 }

@@ -8,6 +8,7 @@ import type { ReachedListener } from './interface.ts';
 import type { Members } from './member-table.ts';
 import { NODE_STATE } from './membership.ts';
 import type { Membership } from './membership.ts';
+import { isVersionRefusal } from './outdated-hosts.ts';
 import { nodeOf } from './peer.ts';
 import { StreamSessions } from './stream-sessions.ts';
 import type { EncryptAs } from './stream-sessions.ts';
@@ -52,14 +53,16 @@ export class Exchange {
 
   /** Calls `onDone` with undefined when both states are merged, else with the error. */
   pushPull(now: number, to: Address, join: boolean, onDone: Done): void {
-    const { encryption, bans } = this.#context;
+    const { encryption, bans, outdated } = this.#context;
     if (bans.at(to) !== undefined) return onDone(now, 'this host is revoked');
+    const refused = outdated.at(now, to);
+    if (refused !== undefined) return onDone(now, outdated.textFor(refused));
     if (!join) return this.#pushPull(now, to, join, 'known', true, onDone);
     if (encryption === undefined) return this.#pushPull(now, to, join, 'base', true, onDone);
     const { isRequired } = encryption;
     let isConnected = false;
     const tryAgain: Done = (later, error) => {
-      if (error === undefined) return onDone(later, undefined);
+      if (error === undefined || isVersionRefusal(error)) return onDone(later, error);
       // While encryption is being enabled, the peer may not have a key yet.
       if (!isRequired) return this.#pushPull(later, to, join, 'clear', true, onDone);
       // An operator may have changed the base key while the two hosts were apart.
@@ -101,12 +104,16 @@ export class Exchange {
     onConnect = (): void => {},
   ): void {
     const onAnswer = (later: number, message: StreamMessage): void => {
+      if (message.type === 'err' && isVersionRefusal(message.error))
+        this.#context.events.push({ type: 'outdated-self', addr: to, text: message.error });
       if (message.type !== 'pushPull') {
         const reason =
           message.type === 'err' ? `the peer refuses: ${message.error}` : 'unexpected response from the peer';
         onDone(later, reason);
         return;
       }
+      const refusal = this.#refuseOutdated(later, to, message.nodes);
+      if (refusal !== undefined) return onDone(later, refusal);
       const wasRefused = this.#membership.adoptVersions(versionsOf(message.nodes));
       const error = this.#merge(later, to, message, join);
       // The peer checked our versions before we adopted the cluster's. It will accept us now.
@@ -131,8 +138,10 @@ export class Exchange {
     reachedAt: string | undefined,
   ): void {
     switch (message.type) {
-      case 'pushPull':
+      case 'pushPull': {
         if (this.#isFromBanned(now, message.nodes)) break;
+        const error = this.#refuseOutdated(now, from, message.nodes);
+        if (error !== undefined) return this.streams.answer(id, { type: 'err', error });
         if (reachedAt !== undefined && message.join) this.#onReached?.(now, reachedAt);
         // Adopt versions before answering: the peer checks the ones that we send.
         this.#membership.adoptVersions(versionsOf(message.nodes));
@@ -140,7 +149,12 @@ export class Exchange {
         this.streams.answer(id, this.#localState(now, message.join));
         this.#merge(now, from, message, message.join);
         return;
+      }
       case 'ping':
+        if (this.#context.outdated.refuses(now, message, from)) {
+          this.#context.counts.drop('outdated');
+          break;
+        }
         if (message.node === this.#membership.self.name) {
           this.streams.answer(id, { type: 'ack', seqNo: message.seqNo, payload: null });
           return;
@@ -202,6 +216,15 @@ export class Exchange {
     const addr = ip === undefined || sender.port === 0 ? undefined : { ip, port: sender.port };
     dropBanned(this.#context, now, { name: sender.name, addr });
     return true;
+  }
+
+  /** Returns the reason if the sender of a push/pull is too old. */
+  #refuseOutdated(now: number, from: Address, nodes: readonly PushPullNode[]): string | undefined {
+    const { outdated, bans } = this.#context;
+    const sender = outdated.senderOf(from, nodes);
+    if (sender === undefined || bans.hasName(sender.name)) return undefined;
+    this.#membership.refuse(now, sender, sender.name === this.#table.at(from)?.name);
+    return outdated.textFor(sender);
   }
 
   /**

@@ -31,6 +31,14 @@ export interface Banned {
   readonly addr: Address | undefined;
 }
 
+/** A host that is refused because its version is too old (outdated-hosts.ts). */
+export interface OutdatedHost {
+  readonly name: string;
+  readonly addr: Address;
+  /** Its version, in words if it announces none. */
+  readonly version: string;
+}
+
 /** What the layer above sends inside memberlist's messages. */
 export interface SwimDelegate {
   /** User state for a push/pull. */
@@ -87,6 +95,10 @@ export type SwimEvent =
   | { readonly type: 'undecryptable'; readonly addr: Address; readonly count: number }
   /** A host banned by `setBans` still sends to us. The event is rate-limited. */
   | { readonly type: 'banned'; readonly name: string; readonly addr: Address }
+  /** This host has begun to refuse another one. */
+  | { readonly type: 'outdated-host'; readonly host: OutdatedHost }
+  /** The host at `addr` has refused a push/pull, because this host is too old. `text` is its answer. */
+  | { readonly type: 'outdated-self'; readonly addr: Address; readonly text: string }
   /** Our leave message was sent for the last time. */
   | { readonly type: 'leave-done' };
 
@@ -181,6 +193,8 @@ export interface SwimNode {
 
   /** IP addresses whose latest message could not be decrypted, with the time of that message. */
   undecryptableSenders(): ReadonlyMap<string, number>;
+  /** The refused hosts that have recently been seen running, by name. None of them is a live member. */
+  outdatedHosts(now: number): ReadonlyMap<string, OutdatedHost>;
 
   readonly self: Member;
   /** Changes whenever another member changes or is forgotten. */

@@ -6,7 +6,7 @@ import type { Accusation, Alive, Message, PushPullNode } from '../memberlist/mes
 import type { Awareness } from './awareness.ts';
 import type { BroadcastQueue } from './broadcast-queue.ts';
 import type { SwimContext } from './context.ts';
-import type { Banned, LeaveReason, Member, SwimEvent } from './interface.ts';
+import type { Banned, LeaveReason, Member, OutdatedHost, SwimEvent } from './interface.ts';
 import type { Members } from './member-table.ts';
 import { incarnationOrder, nextIncarnation } from './incarnation.ts';
 import { addressKey, isSameAddress, isUp } from './peer.ts';
@@ -182,6 +182,8 @@ export class Membership {
     if (ip === undefined || alive.port === 0) return this.#context.counts.drop('alive-address');
     const addr = { ip, port: alive.port };
     if (!isSelf && bans.at(addr) !== undefined) return this.#context.counts.drop('banned');
+    const version = isSelf ? undefined : this.#context.outdated.versionIn(alive.meta);
+    if (version !== undefined) return this.refuse(now, { name: alive.node, addr, version }, false);
     const peer = known ?? this.#create(now, alive, addr); // 4
     if (peer === undefined) return;
     const isStale = isSelf && this.#former.has(addressKey(addr));
@@ -253,6 +255,22 @@ export class Membership {
   }
 
   /**
+   * Keeps a host out whose version is too old; `isItself` as for `alive`. Gossip about a live member may be
+   * forged, or be left over from before its upgrade, so only the member itself can end its membership.
+   */
+  refuse(now: number, host: OutdatedHost, isItself: boolean): void {
+    const { counts, outdated, events } = this.#context;
+    counts.drop('outdated');
+    const known = this.#table.get(host.name);
+    if (known !== undefined && isUp(known)) {
+      if (known === this.self) return;
+      if (!isItself) return this.#onCheckNeeded(now, known);
+      this.dead(now, { node: known.name, from: this.self.name, incarnation: known.incarnation });
+    }
+    if (outdated.note(now, host)) events.push({ type: 'outdated-host', host });
+  }
+
+  /**
    * Removes these members and refuses them from now on. Not broadcast, because every host applies revocations
    * itself.
    */
@@ -265,6 +283,7 @@ export class Membership {
       return there !== undefined && there.name !== name && isUp(there) ? undefined : where;
     });
     for (const { name } of banned) {
+      this.#context.outdated.forget(name);
       const peer = this.#table.get(name);
       if (peer === undefined || peer === this.self) continue;
       this.#suspicions.cancel(peer.suspicion);
@@ -407,6 +426,7 @@ export class Membership {
     peer.incarnation = alive.incarnation;
     this.#queue.add(peer.name, encodeMessage({ type: 'alive', ...alive }));
     this.#table.setState(now, peer, 'alive');
+    this.#context.outdated.forget(peer.name);
     if (state !== 'alive' && state !== 'suspect') this.#emit('join', peer);
     else if (hasChanged) this.#emit('update', peer);
     if (state === 'suspect') this.#emit('alive', peer);

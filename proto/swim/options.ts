@@ -58,6 +58,8 @@ export interface SwimOptions extends Partial<SwimTimers>, Partial<SwimLimits> {
   readonly delegateVersion?: VersionRange;
   /** Whether a member with this meta understands the delegate's messages. By default all do. */
   readonly takesUserData?: (meta: Uint8Array) => boolean;
+  /** Hosts of overlayd with an older version are refused (outdated-hosts.ts). By default none is. */
+  readonly oldestVersion?: string | undefined;
 }
 
 export type SwimSettings = Required<Omit<SwimOptions, 'label'>> & {
@@ -104,6 +106,7 @@ export function settingsOf(options: SwimOptions): SwimSettings {
     delegateVersion: [0, 255, 0],
     isDelegateVersionPinned: options.delegateVersion !== undefined,
     takesUserData: () => true,
+    oldestVersion: undefined,
     ...options,
     ...(options.lifeguard === false && { awarenessMax: 1, suspicionMaxMult: 1 }),
     meta,

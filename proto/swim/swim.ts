@@ -18,6 +18,7 @@ import type {
   Detour,
   LeaveReason,
   Member,
+  OutdatedHost,
   ReachedListener,
   StreamAction,
   SwimCounters,
@@ -32,6 +33,7 @@ import { Membership } from './membership.ts';
 import type { MemberCheck } from './membership.ts';
 import { checkMeta, settingsOf } from './options.ts';
 import type { SwimOptions, SwimSettings } from './options.ts';
+import { OutdatedHosts } from './outdated-hosts.ts';
 import { PacketSender } from './packet-sender.ts';
 import { addressKey } from './peer.ts';
 import type { OwnPeer } from './peer.ts';
@@ -123,6 +125,7 @@ export class Swim implements SwimNode {
       known: this.#table,
       fault,
       bans: new Bans(),
+      outdated: new OutdatedHosts(settings, this.#table),
       relocations: isSignedRelocation && new Relocations(isSignedRelocation),
     };
     this.#awareness = new Awareness(settings.awarenessMax);
@@ -363,6 +366,10 @@ export class Swim implements SwimNode {
     return this.#context.encryption?.undecryptableSenders ?? new Map();
   }
 
+  outdatedHosts(now: number): ReadonlyMap<string, OutdatedHost> {
+    return this.#context.outdated.list(now);
+  }
+
   /** Encryption can be switched on while the member runs. Its counters appear only then. */
   #encryptionOf(deps: EncryptionDeps | undefined, rng: Rng): () => Encryption | undefined {
     const { label, maxMembers } = this.#settings;
@@ -389,6 +396,7 @@ export class Swim implements SwimNode {
   }
 
   #handleMessage(now: number, message: Message, from: Address): void {
+    if (this.#context.outdated.refuses(now, message, from)) return this.#counts.drop('outdated');
     switch (message.type) {
       case 'ping':
         return this.#prober.handlePing(now, message, from);

@@ -5,11 +5,7 @@
 import { readFileSync } from 'node:fs';
 import t from 'tap';
 import { fromHex, toHex } from '../../proto/bytes.ts';
-import type { StateNode } from '../../proto/state/interface.ts';
-import { feedState } from '../../proto/state/replica/over-swim.ts';
-import { VersionGate } from '../../proto/state/wire/version-gate.ts';
 import { decodeMeta, encodeMeta } from '../../proto/swim/meta.ts';
-import type { Member } from '../../proto/swim/interface.ts';
 import { commonVersion } from '../../proto/versions.ts';
 import type { VersionRange } from '../../proto/versions.ts';
 import { tunnelCryptoReady } from '../../agent/platform/crypto/tunnel-crypto.ts';
@@ -98,49 +94,3 @@ void t.test(
     }
   },
 );
-
-function member(meta: Uint8Array): Member {
-  const addr = { ip: '10.0.0.3', port: 7946 };
-  return { name: 'c', addr, meta, state: 'alive', incarnation: 1, stateChangeMs: 0, rttMs: undefined };
-}
-
-void t.test('a host with an incompatible state protocol is refused with the reason', async (t) => {
-  const said: string[] = [];
-  const gate = new VersionGate((name, why) => said.push(`${name}: ${why}`));
-  const state = stateHost('b');
-  const meta = (min: number, max: number) =>
-    encodeMeta({ stateProtocolMin: min, stateProtocolMax: max, epoch: EPOCH });
-  const alive = (bytes: Uint8Array): void =>
-    feedState(10, state, { type: 'update', member: member(bytes) }, gate);
-  alive(meta(3, 5));
-  alive(meta(3, 5));
-  t.strictSame(said, ['c: it supports state protocol 3 to 5, this host 1: this host is older']);
-  t.ok(gate.isRefused('c'));
-  // Its messages are not even decoded.
-  for (const hex of GOLDEN.state.messages) {
-    const bytes = fromHex(hex);
-    const from = { bytes, addr: { ip: '10.0.0.3', port: 7946 }, node: 'c' };
-    feedState(20, state, { type: 'user', reliable: false, ...from }, gate);
-    feedState(20, state, { type: 'remote-state', join: false, ...from }, gate);
-    feedState(20, state, { type: 'ack-payload', node: 'c', bytes }, gate);
-  }
-  t.strictSame(
-    [...state.counters()].filter(([name]) => name.startsWith('in:')),
-    [],
-  );
-  t.notOk((state as StateNode).interested(0).includes('c'));
-  const newer = meta(1, 1);
-  newer[2] = 9;
-  alive(newer);
-  t.match(said[1], /its Meta has version 9/);
-  alive(meta(1, 4));
-  t.notOk(gate.isRefused('c'), 'an update can mend it');
-  t.ok(state.interested(0).includes('c'));
-  alive(meta(2, 4));
-  t.notOk(state.interested(0).includes('c'), 'or break it');
-  t.ok(gate.admit('serf', Uint8Array.of(1, 2, 3)), 'members of other kinds have no records');
-  // The other side, which is the newer one.
-  const theirs = new VersionGate((name, why) => said.push(`${name}: ${why}`), { min: 3, max: 5 });
-  t.notOk(theirs.admit('b', meta(1, 1)));
-  t.equal(said.at(-1), 'b: it supports state protocol 1, this host 3 to 5: it is older');
-});

@@ -45,6 +45,10 @@ export interface ClosedHostOptions {
   readonly rekeyMs?: number;
   /** The bits of `CAPABILITY` that it announces. */
   readonly capabilities?: number;
+  /** The version that it announces. */
+  readonly version?: string;
+  /** See SwimOptions. */
+  readonly oldestVersion?: string;
   /** Starts with a copy of this host's disk. */
   readonly copyOf?: ClosedHost;
 }
@@ -70,6 +74,8 @@ export class ClosedHost implements Host {
   capabilities: number;
   /** From its next start, it neither announces the capabilities for checkpoints and roles nor votes. */
   isOlder = false;
+  /** See ClosedHostOptions. A change takes effect at the next start. */
+  version: string | undefined;
   /** Called before `saved` changes. It throws to simulate a full disk. */
   onSave: ((saved: SavedCluster) => void) | undefined;
   /** Called with the bytes that this host gives as its gossip keys. */
@@ -85,6 +91,7 @@ export class ClosedHost implements Host {
   constructor(sim: Simulation, options: ClosedHostOptions) {
     const { name, ip, router, identity, copyOf } = options;
     this.capabilities = options.capabilities ?? 0;
+    this.version = options.version;
     this.name = name;
     this.keyHex = toHex(identity.signer.publicKey);
     this.signer = identity.signer;
@@ -102,6 +109,7 @@ export class ClosedHost implements Host {
       ip: router?.inside(ip) ?? ip,
       announcedIp: router && ip,
       keepEvents: false,
+      oldestVersion: options.oldestVersion,
       layer: (life) => this.#start(life),
       encryption,
     });
@@ -215,7 +223,13 @@ export class ClosedHost implements Host {
         capabilities & CAPABILITY.relocation
           ? relocationCheck(state.identities, identity.verifier)
           : undefined,
-      meta: encodeMeta({ stateProtocolMin: 1, stateProtocolMax: 1, epoch, capabilities }),
+      meta: encodeMeta({
+        stateProtocolMin: 1,
+        stateProtocolMax: 1,
+        epoch,
+        capabilities,
+        version: this.version,
+      }),
       handleEvent: (now, event, swim) => {
         if (this.takesEvent?.(now, event) === true) return;
         feedState(now, state, event);

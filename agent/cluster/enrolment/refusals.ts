@@ -147,8 +147,8 @@ export function refusalText(
     ],
     'not-member': [`"${host}" is not a member of the cluster`, newTokenFix(mayBeEphemeral)],
     outdated: [
-      `the version of overlayd on "${host}" is too old for this cluster`,
-      'The token is still valid. Upgrade overlayd on that host, and join again.',
+      `the version of overlayd on "${host}" is too old: the cluster needs ${detail} or newer`,
+      `The token is still valid. Upgrade overlayd on "${host}", and join again.`,
     ],
     'older-members': [
       `the token admits workers, but ${by} has not announced a version with roles`,

@@ -1,6 +1,7 @@
 import { dropOldest } from '../../../proto/maps.ts';
 import type { Banned } from '../../../proto/swim/interface.ts';
 import { NO_KEY_YET } from '../../../proto/swim/encryption.ts';
+import { isVersionRefusal } from '../../../proto/swim/outdated-hosts.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import { CAUSE, CUT_OFF, blockedAddress } from '../../platform/base/findings/causes.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
@@ -72,7 +73,8 @@ export class JoinProblems {
   /** Records the outcome of an attempt; undefined: joined. */
   note(now: number, addr: string, error: string | undefined): void {
     const before = this.#problems.get(addr);
-    if (error === undefined || error === NO_KEY_YET || UNREACHABLE.test(error)) {
+    // version-problems.ts reports a refusal of a version, also on a host that is not alone.
+    if (error === undefined || error === NO_KEY_YET || UNREACHABLE.test(error) || isVersionRefusal(error)) {
       this.#problems.delete(addr);
       return;
     }
@@ -100,6 +102,8 @@ export class JoinProblems {
 
   /** Explains a failure to the user who asked to join this address. */
   describe(addr: string, error: string): JoinResult['errors'][number] {
+    if (isVersionRefusal(error))
+      return { addr, error, hint: '"overlayd doctor" names each host that needs an upgrade.' };
     if (!UNREACHABLE.test(error)) {
       const { what, cure } = this.#explain(addr, error);
       return { addr, error: what.replace(`${addr} `, 'it '), hint: cure };

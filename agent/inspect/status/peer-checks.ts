@@ -54,6 +54,8 @@ export function checkPeers(facts: PeerFacts): Finding[] {
   const { wasLate = false } = facts;
   const tcpOnly = wasLate ? [] : facts.tcpOnly;
   const findings = facts.peers.flatMap((peer) => {
+    // A refused host only looks down, and has a finding of its own.
+    if (peer.incompatible !== undefined) return [];
     if (peer.state === 'dead' && peer.ephemeral === true) return [deadEphemeral(peer)];
     if (isAtPrivateAddress(peer, facts)) return [atPrivateAddress(peer, facts)];
     if (peer.state === 'dead') {
@@ -65,10 +67,7 @@ export function checkPeers(facts: PeerFacts): Finding[] {
     if (peer.state !== 'alive') return [];
     return [
       ...echoFindings(peer, echoes.get(peer.name), facts),
-      // An incompatible version already explains a missing session.
-      ...(peer.incompatible === undefined
-        ? sessionFindings(peer, facts.encrypted)
-        : [incompatible(peer, peer.incompatible)]),
+      ...sessionFindings(peer, facts.encrypted),
       // Gossip crosses a router in one TCP connection.
       ...(tcpOnly.includes(peer.name) && !isAcrossRouter(peer)
         ? [udpGossipShut(peer, facts.gossipPortOf?.(peer.name) ?? facts.gossipPort, facts.peers)]
@@ -98,7 +97,9 @@ function checkAlone(facts: PeerFacts, separation: string | undefined): Finding[]
   if (peers.some(({ state }) => state === 'alive' || state === 'suspect')) return [];
   // Behind a router, the loss of one reachable member explains the loss of the hosts behind other routers.
   const isExplained = (peer: Peer): boolean =>
-    isAtPrivateAddress(peer, facts) || (router !== undefined && peer.behindRouter === true);
+    peer.incompatible !== undefined ||
+    isAtPrivateAddress(peer, facts) ||
+    (router !== undefined && peer.behindRouter === true);
   const down = peers.filter(
     (peer) => peer.state === 'dead' && peer.ephemeral !== true && !isExplained(peer),
   ).length;
@@ -184,13 +185,6 @@ const atOurAddress = ({ name, addr, downSince }: Peer): Finding => ({
   severity: 'error',
   what: `${name} announces ${addr}, which is an address of this host too, so it cannot be reached there`,
   cure: `On ${name}, change the setting "advertise-addr" to the address at which this host reaches it, and restart overlayd. If it is behind another router, ${ROUTER_OBSTACLE_FIX}.${downSince === undefined ? '' : ` If this host has replaced it, remove it with "overlayd peers rm ${name}".`}`,
-});
-
-const incompatible = ({ name }: Peer, why: string): Finding => ({
-  check: 'version',
-  severity: 'error',
-  what: `no records are exchanged with ${name}: ${why}`,
-  cure: 'Upgrade the older of the two hosts. Both report this finding.',
 });
 
 const udpGossipShut = ({ name, addr }: Peer, port: number, peers: readonly Peer[]): Finding => ({

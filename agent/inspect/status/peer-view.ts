@@ -4,16 +4,17 @@ import { isStandIn } from '../../../proto/stand-in.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
 import type { StateNode } from '../../../proto/state/interface.ts';
 import { isReaderOnly, vniOfKeyHex } from '../../../proto/state/values/interest.ts';
-import { refusal } from '../../../proto/state/wire/version-gate.ts';
 import type { Member, SwimNode } from '../../../proto/swim/interface.ts';
 import { announcedFastPathPort, decodeMeta, shownAddress } from '../../../proto/swim/meta.ts';
 import type { EchoStatus } from '../../../proto/tunnel/echo.ts';
 import type { TunnelStatus } from '../../../proto/tunnel/interface.ts';
 import { STATE_VERSIONS, commonVersion } from '../../../proto/versions.ts';
+import { monotonicMs } from '../../platform/base/clock.ts';
 import { formatHostPort } from '../../platform/config/address.ts';
 import type { RunningConfig } from '../../platform/config/running.ts';
 import type { Reconciler } from '../../datapath/forwarding/reconciler.ts';
 import { otherMembers } from '../../cluster/gossip/members.ts';
+import { refusalReason } from '../../cluster/gossip/version-problems.ts';
 import type { NetworkDefinitions } from '../../overlay/networks/definitions/definitions.ts';
 import type { JoinedNetwork } from '../../overlay/networks/local/joined.ts';
 import type { AdmittedHost } from '../../../proto/enrolment/interface.ts';
@@ -30,7 +31,7 @@ export interface PeerViewParts {
   /** Includes the members that are down. */
   readonly hostsBehindRouters: () => readonly string[];
   readonly echoes: () => readonly EchoStatus[];
-  readonly swim: Pick<SwimNode, 'self' | 'members'>;
+  readonly swim: Pick<SwimNode, 'self' | 'members' | 'outdatedHosts'>;
   readonly state: Pick<StateNode, 'records'>;
   readonly reconciler: Pick<Reconciler, 'view'>;
   readonly definitions: Pick<NetworkDefinitions, 'resolution'>;
@@ -61,8 +62,10 @@ export class PeerView {
       peers.set(name, { ...peer, downSince: since });
     }
     const behind = new Set(this.#parts.hostsBehindRouters());
+    const outdated = this.#parts.swim.outdatedHosts(monotonicMs());
     return Array.from(peers.values(), (peer) => ({
       ...peer,
+      ...(outdated.has(peer.name) && { incompatible: refusalReason(outdated.get(peer.name)!) }),
       ...(behind.has(peer.name) && { behindRouter: true }),
       ...admissionOf(this.#parts.admitted(peer.name)),
     }));
@@ -151,12 +154,7 @@ export function countByState(peers: readonly Pick<Peer, 'state'>[]): Status['pee
   return counts;
 }
 
-function versionsOf(
-  { meta: bytes }: Member,
-  session: TunnelStatus | undefined,
-): Pick<Peer, 'protocol' | 'incompatible'> {
-  const incompatible = refusal(STATE_VERSIONS, bytes);
-  if (incompatible !== undefined) return { incompatible };
+function versionsOf({ meta: bytes }: Member, session: TunnelStatus | undefined): Pick<Peer, 'protocol'> {
   const meta = decodeMeta(bytes);
   if (meta === undefined) return {};
   const state = commonVersion(STATE_VERSIONS, { min: meta.stateProtocolMin, max: meta.stateProtocolMax });

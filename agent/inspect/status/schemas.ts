@@ -194,7 +194,7 @@ export const peerSchema = z.object({
   version: z.string().optional().describe('Its version of overlayd; absent if it does not announce one'),
   /** Versions in use with this host: of records, and of the established session. */
   protocol: z.object({ state: z.int(), tunnel: z.int().optional() }).optional(),
-  /** Why no records are exchanged with it, though it is a member. */
+  /** Present if the host is running, but is refused because of its version: the reason. */
   incompatible: z.string().optional(),
   networks: z.array(z.string()),
 });

@@ -3,39 +3,23 @@ import type { SwimEvent, SwimNode } from '../../swim/interface.ts';
 import { decodeMeta } from '../../swim/meta.ts';
 import type { StateNode, StateTransmit } from '../interface.ts';
 import { STATE_MAGIC, isNotice } from '../wire/messages.ts';
-import { VersionGate } from '../wire/version-gate.ts';
-
-/** For simulated clusters, which have a single version. */
-const NO_GATE = new VersionGate();
 
 /** Passes membership events to the state layer, as far as they concern it. */
-export function feedState(
-  now: number,
-  state: StateNode,
-  event: SwimEvent,
-  gate: VersionGate = NO_GATE,
-): void {
+export function feedState(now: number, state: StateNode, event: SwimEvent): void {
   switch (event.type) {
     case 'join':
     case 'alive':
     case 'update':
-      if (!gate.admit(event.member.name, event.member.meta)) {
-        // It may have had a compatible version until its upgrade.
-        state.handleMemberDead(now, event.member.name);
-        break;
-      }
       state.handleMemberAlive(now, event.member.name, decodeMeta(event.member.meta)?.epoch);
       break;
     case 'dead':
-      gate.forget(event.member.name);
       state.handleMemberDead(now, event.member.name);
       break;
     case 'left':
-      gate.forget(event.member.name);
       state.handleMemberLeft(now, event.member.name);
       break;
     case 'ack-payload':
-      if (!gate.isRefused(event.node)) state.handleAckPayload(now, event.node, event.bytes);
+      state.handleAckPayload(now, event.node, event.bytes);
       break;
     case 'user':
     case 'remote-state':
@@ -46,7 +30,7 @@ export function feedState(
         state.handleMessage(now, '', event.bytes);
         break;
       }
-      if (event.node === undefined || gate.isRefused(event.node)) break;
+      if (event.node === undefined) break;
       if (event.type === 'user') state.handleMessage(now, event.node, event.bytes);
       else state.handleRemoteState(now, event.node, event.bytes);
       break;

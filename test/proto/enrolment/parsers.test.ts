@@ -63,7 +63,8 @@ const MESSAGES: readonly Message[] = [
   { type: 'keys', bytes: Uint8Array.of(5) },
   { type: 'done' },
   { type: 'checkpoint', bytes: Uint8Array.of(6) },
-  { type: 'join', wantsSurvey: true, supportsCheckpoints: true, formerCheckpoint: 0 },
+  { type: 'join', wantsSurvey: true, formerCheckpoint: 0, version: '0.9.0' },
+  { type: 'refused', refusal: { reason: 'outdated', detail: '0.8.0' } },
 ];
 
 /** undefined if the parser refuses the input with its own kind of error. Any other error fails the test. */
@@ -87,12 +88,16 @@ void t.test('the formats are those of docs/internals/protocols/enrolment.md', as
   t.equal(toHex(encodeInvitation(INVITATION)), `01010203040000018bcfe56800${KEY}01${KEY}`);
   t.same(
     MESSAGES.map((message) => encodeMessage(message)[0]),
-    [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 16, 1],
+    [1, 2, 3, 4, 5, 6, 7, 8, 9, 10, 11, 12, 16, 1, 4],
   );
   t.same(
     MESSAGES.map((message) => decodeMessage(encodeMessage(message))),
     MESSAGES,
   );
+  t.equal(toHex(encodeMessage({ type: 'join', version: '0.9.0' })), '012a05302e392e30');
+  t.strictSame(decodeMessage(fromHex('010a')), { type: 'join' }, 'the JOIN of 0.5.0 to 0.8.0');
+  for (const hex of ['01', '0102'])
+    t.strictSame(decodeMessage(fromHex(hex)), { type: 'join', lacksRoles: true }, 'an earlier JOIN');
   t.equal(decodeMessage(Uint8Array.of(99)), undefined, 'a later kind of message is skipped');
   t.same(openAdmission(fromHex(ADMISSION.hex), verifier), ADMISSION);
   t.same(decodeInvitation(encodeInvitation(INVITATION)), INVITATION);

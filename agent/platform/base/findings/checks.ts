@@ -149,7 +149,10 @@ export const CHECKS = {
     'podman.md#encrypted-networks',
   ],
   unit: ['systemd fails to start the service before the daemon runs.'],
-  version: ['Another host runs an incompatible version of overlayd.', 'versions.md'],
+  version: [
+    'This host or another one is refused, because its version of overlayd is too old.',
+    'versions.md',
+  ],
   workers: [
     'The packet thread is stalled, was restarted, or is saturated while another core is idle.',
     'limits.md#packet-threads',

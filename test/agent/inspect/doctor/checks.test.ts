@@ -236,11 +236,11 @@ void tap.test('peers: gone, shut ports by name, clocks', async (t) => {
     what: /b announces 10\.0\.2\.15, which is an address of this host too/,
   });
   only(t, checkPeers({ ...FACTS, peers: [] }), { severity: 'error', what: /no other host is reachable/ });
-  const incompatible = FACTS.peers.slice(0, 1).map((each) => ({ ...each, incompatible: 'version 9' }));
-  t.match(
-    checkPeers({ ...FACTS, peers: incompatible, tcpOnly: incompatible.map(({ name }) => name) }),
-    [{ check: 'version' }, { check: 'gossip-port' }],
-    'another version does not hide a blocked port',
+  const refused = ['b', 'c'].map((name) => ({ ...PEER, name, state: 'dead' as const, incompatible: 'old' }));
+  t.strictSame(
+    checkPeers({ ...FACTS, peers: refused, expectsPeers: false }),
+    [],
+    'hosts that are refused for their version are not reported as down or cut off',
   );
   only(t, checkPeers({ ...FACTS, tcpOnly: ['b'] }), {
     check: 'gossip-port',

@@ -32,7 +32,7 @@ const WITHOUT_DRILL: Partial<Record<Check, string>> = {
   'tap-mtu': 'Its fixes are a restart or a setting, in words.',
   tun: 'Its command loads a kernel module, which a test bed shares with the machine.',
   unchecked: 'Its fix is to run the doctor on another host, which repairs nothing.',
-  version: 'Its fix is an upgrade, and no two released versions are incompatible.',
+  version: 'Its fix is an upgrade, in words. test/released/refusal.test.ts performs it.',
 };
 
 /** The checks that the calls of `runDrill` name. */

@@ -93,6 +93,7 @@ function hostOf(self: Name, scene: Scene = {}) {
     swim: {
       self: members[names.indexOf(self)]!,
       members: () => members,
+      outdatedHosts: () => new Map(),
       lag: new Lag(),
       counters: () => ({ counts: new Map() }),
       member: (name: Name) => members[names.indexOf(name)],
