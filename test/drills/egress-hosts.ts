@@ -3,7 +3,6 @@ import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import type { Test } from 'tap';
-import type { DaemonOptions } from '../../agent/demo/daemon-command.ts';
 import type { Container } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import { addNamespace } from '../netns/attached.ts';
@@ -27,9 +26,9 @@ export async function egressDrills(t: Test, encrypted = true) {
 
   const isSeenAs = async (servers: readonly string[], sources: readonly string[], from = app) =>
     isDeepStrictEqual(await sourcesAt(from, servers, SILENCE_MS), sources);
-  const restart = async ({ host }: Terminal, args: string[] = [], options: DaemonOptions = {}) => {
+  const restart = async ({ host }: Terminal, args: string[] = []) => {
     await bed.daemonOf(host).stop();
-    await bed.start(host, args, options);
+    await bed.start(host, args);
   };
   return {
     bed,

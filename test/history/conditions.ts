@@ -30,10 +30,8 @@ const areAdmissionsKnown = ({ hosts, admissions, knowledge }: World): boolean =>
 
 /** Whether a newcomer has met only this host. Without it, the newcomer has no address to dial. */
 function isOnlyContact(world: World, contact: Host): boolean {
-  // A host of an earlier release does not tell which addresses it has.
   const knows = ({ daemon }: Host, { nodeName }: Host): boolean =>
-    daemon !== undefined &&
-    (!Reflect.has(daemon.cluster.node, 'addressOf') || daemon.cluster.node.addressOf(nodeName) !== undefined);
+    daemon?.cluster.node.addressOf(nodeName) !== undefined;
 
   const rest = world.hosts.filter((each) => each !== contact);
   const isStranger = (host: Host): boolean =>

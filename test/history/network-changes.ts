@@ -185,8 +185,7 @@ export async function change(
     const isCopy = typeof value === 'function';
     return setting.begin(host.name, clockOf(world, host), isCopy ? value() : value, isCopy);
   });
-  // Release 0.4.0 has no roles.
-  const isWorker = host.daemon?.networks.open.definitions.role?.isWorker === true;
+  const isWorker = host.daemon?.networks.open.definitions.role.isWorker === true;
 
   const result = await world.attempt(host, send);
   const refusal = result instanceof Refusal ? result : undefined;

@@ -10,7 +10,7 @@ import { runSeeds } from './seeds.ts';
 const program = await loadProgram();
 const programOf = () => program;
 
-for (const [title, , history] of CASES)
+for (const [title, history] of CASES)
   await t.test(title, async (test) => test.error(await runHistory(history, { programOf })));
 
 const HISTORIES = {

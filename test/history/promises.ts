@@ -1,15 +1,12 @@
 /** Checks the promises of docs/internals/promises.md, with the same deadlines. */
-import { existsSync, readFileSync } from 'node:fs';
 import { isDeepStrictEqual } from 'node:util';
 import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import { UPDATABLE_KEYS, optionOf } from '../../agent/overlay/networks/options.ts';
 import type { Labels } from '../../agent/overlay/networks/options.ts';
 import { withoutTimes } from '../../proto/networks/change-times.ts';
-import type { ServicePortRecord } from '../../proto/networks/service-ports.ts';
 import { egressSetKey } from '../../proto/policy/rows.ts';
 import { cidrContains, cidrsOverlap } from '../../proto/prefix.ts';
 import { includesNetwork } from '../../proto/state/grant.ts';
-import { CAPABILITY, decodeMeta } from '../../proto/swim/meta.ts';
 import type { Line } from '../agent/recording-log.ts';
 import { mayShareAddresses } from './exceptions.ts';
 import type { Daemon, Host } from './host.ts';
@@ -75,9 +72,11 @@ export const projectOn = (daemon: Daemon, name: string): string =>
   entryOn(daemon, name, PROJECT_ENTRY)?.name ?? '';
 /** The container ports behind the mesh port of a network and its merged twins. */
 export const portsOn = (daemon: Daemon, id: string): string[] =>
-  servicePortsOn(daemon).flatMap(({ network, port }) =>
-    daemon.networks.open.definitions.find(network)?.id === id ? `${port}` : [],
-  );
+  daemon.servicePorts
+    .list()
+    .flatMap(({ network, port }) =>
+      daemon.networks.open.definitions.find(network)?.id === id ? `${port}` : [],
+    );
 export const prefixOf = (network: string): string => `10.${60 + NETWORKS.indexOf(network)}.0`;
 export const meshPortOf = (network: string): number => 8_000 + NETWORKS.indexOf(network);
 const sendsUnencrypted = ({ forwarding }: Daemon, vni: number): boolean =>
@@ -85,14 +84,6 @@ const sendsUnencrypted = ({ forwarding }: Daemon, vni: number): boolean =>
 const egressHostsIn = (network: { labels?: Labels | undefined }): string[] | null =>
   optionOf(network, 'egressVia').match(/(?<=@)\w+/g);
 const describe = ({ name, host }: Container): string => `${name} on ${host.name}`;
-
-/** The layers of release 0.4.0 do not expose the ports, so its file supplies them. */
-function servicePortsOn({ servicePorts, config }: Daemon): readonly ServicePortRecord[] {
-  if (servicePorts !== undefined) return servicePorts.list();
-  const file = `${config.stateDir}/service-ports.json`;
-  const ports: ServicePortRecord[] = existsSync(file) ? JSON.parse(readFileSync(file, 'utf8')).ports : [];
-  return ports.filter(({ isClosed }) => !isClosed);
-}
 
 export class Promises {
   readonly #world: World;
@@ -427,10 +418,10 @@ export class Promises {
 
   /**
    * The egress hosts in the definition on the container's host, and the host via which its data path sends
-   * to the Internet, if any. Earlier releases have no egress hosts.
+   * to the Internet, if any.
    */
   #egressOf({ host, network }: Container): { named: string[]; via: string | undefined } | undefined {
-    if (host.daemon === undefined || !('egressHosts' in host.daemon)) return undefined;
+    if (host.daemon === undefined) return undefined;
     const { definitions, joined } = host.daemon.networks.open;
     const found = definitions.find(network.id);
     const index = (joined.get(network.id) ?? joined.get(found?.id ?? ''))?.index;
@@ -568,10 +559,8 @@ export class Promises {
   /** A host opens a published port whatever the network's options are, also without a container there. */
   #checkMeshPort({ daemon, name: host, nodeName }: Host, { id, name }: Network, isPublished: boolean): void {
     const { definitions, joined } = daemon!.networks.open;
-    // Earlier releases need the option mesh. A network that has lost its name opens no port.
-
-    const { capabilities = 0 } = decodeMeta(daemon!.swim.self.meta)!;
-    if (!(capabilities & CAPABILITY.standalonePorts) || definitions.find(name)?.id !== id) return;
+    // A network that has lost its name opens no port.
+    if (definitions.find(name)?.id !== id) return;
     // A host carries only one network with each VNI, and prefers that of its containers or its egress.
     const served = joined
       .passive()

@@ -535,7 +535,6 @@ async function changeRole(
   // A second attempt would change the order of commands that run at the same time.
   const isOverlapping = world.knowledge.overlap !== undefined;
   let result = await send(isOverlapping ? { ...request, force: true } : request);
-  // Release 0.5.0 never refuses for this reason, and does not know `force`.
   if (result instanceof Refusal && result.code === 'OVL_NETWORK_IN_USE')
     result = await send({ ...request, force: true });
   if (!(result instanceof Refusal)) for (const fact of facts) world.knowledge.learn(host.name, fact);

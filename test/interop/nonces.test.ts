@@ -1,6 +1,6 @@
 /**
  * A host whose threads share the cipher never uses a nonce twice. A capture of the underlay judges that, and
- * so does the replay window of a released daemon.
+ * so does the replay window of a daemon of the previous release.
  */
 import { randomBytes } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
@@ -13,8 +13,8 @@ import { allKnown, testbedFor, unreachable } from '../netns/cluster.ts';
 import { missing, rootTest } from '../netns/guard.ts';
 import { withStalledThread } from '../netns/stall-thread.ts';
 import { buildProblem, buildRelease } from '../released/build.ts';
+import { PREVIOUS } from '../released/samples.ts';
 
-const RELEASE = 'ee1ccfb';
 const KEY = randomBytes(32).toString('base64');
 const NETWORK = 'name=overlay,vni=4096,subnet=10.42.0.0/16,tap=tap0,encrypted';
 const PINGS = 300;
@@ -36,10 +36,10 @@ function noncesIn(payload: string): string[] {
   return [...headers].map(([, counter]) => `${index} ${counter}`);
 }
 
-const problem = missing(['ping', ...CAPTURE_PROGRAMS]) ?? buildProblem(RELEASE);
+const problem = missing(['ping', ...CAPTURE_PROGRAMS]) ?? buildProblem(PREVIOUS);
 
 rootTest('no nonce is used twice across rekeys, a killed thread and restarts', problem, async (t) => {
-  const program = buildRelease(RELEASE);
+  const program = buildRelease(PREVIOUS);
   const { testbed, daemons } = testbedFor(t);
   const [senderHost, receiverHost] = [testbed.addHost(), testbed.addHost()];
   const capture = await Capture.start(senderHost);

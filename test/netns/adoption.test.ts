@@ -1,6 +1,5 @@
 /**
- * `overlayd init --adopt` among real daemons: under traffic, with crashes, and beside a host that cannot
- * follow.
+ * `overlayd init --adopt` among real daemons: under traffic, with crashes, and beside a host that is down.
  */
 import { randomBytes } from 'node:crypto';
 import { existsSync, writeFileSync } from 'node:fs';
@@ -9,9 +8,7 @@ import tap from 'tap';
 import type { Test } from 'tap';
 import type { Daemon } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
-import { testbedProblem } from '../../agent/demo/testbed.ts';
 import { adoptionApi } from '../../agent/cluster/enrolment/adoption-api.ts';
-import { buildProblem, buildRelease } from '../released/build.ts';
 import {
   ENCRYPTED,
   PLAIN,
@@ -27,7 +24,7 @@ import {
 } from './closed-hosts.ts';
 import { metricsOf, startCluster } from './cluster.ts';
 import type { Cluster } from './cluster.ts';
-import { netnsTest, rootTest } from './guard.ts';
+import { netnsTest } from './guard.ts';
 
 tap.setTimeout(900_000);
 
@@ -154,33 +151,23 @@ netnsTest('hosts that are killed at each step end up closed', [], async (t) => {
   await together(daemons);
 });
 
-rootTest(
-  'hosts that are down or run the last release must be left out',
-  testbedProblem()?.message ?? buildProblem('44cb0b2'),
-  async (t) => {
-    const program = buildRelease('44cb0b2');
-    const { testbed, daemons } = await startCluster(t, { hosts: 3 });
-    const [a, b, down] = daemons as [Daemon, Daemon, Daemon];
-    daemons.push(testbed.addHost().startDaemon({ program }));
-    await a.ready(3);
-    await until('a knows the key of h3', WAIT_MS, async () => {
-      return (await apiOf(a).ask(adoptionApi.show)).hosts.every(
-        ({ fingerprint }) => fingerprint !== undefined,
-      );
-    });
-    await down.stop('SIGKILL');
-    await until('h3 is down', WAIT_MS, async () =>
-      (await a.peers()).some(({ downSince }) => downSince !== undefined),
-    );
+netnsTest('a host that is down must be left out', [], async (t) => {
+  const { daemons } = await startCluster(t, { hosts: 3 });
+  const [a, b, down] = daemons as [Daemon, Daemon, Daemon];
+  await until('a knows the key of h3', WAIT_MS, async () => {
+    return (await apiOf(a).ask(adoptionApi.show)).hosts.every(({ fingerprint }) => fingerprint !== undefined);
+  });
+  await down.stop('SIGKILL');
+  await until('h3 is down', WAIT_MS, async () =>
+    (await a.peers()).some(({ downSince }) => downSince !== undefined),
+  );
 
-    t.match(await a.client('init', '--adopt', '--yes'), {
-      status: 1,
-      stderr:
-        /"h3" is down; "h4" runs a version of overlayd that does not support closed clusters.*--without HOST/s,
-    });
-    t.match(await a.status(), { gossipEncryption: { mode: 'off' } });
-    t.match(await a.client('init', '--adopt', '--yes', '--without', 'h3', '--without', 'h4'), { status: 0 });
-    await together([a, b]);
-    t.match(await a.client('peers', 'rm', 'h3'), { status: 0 }, 'a host that was left out can be removed');
-  },
-);
+  t.match(await a.client('init', '--adopt', '--yes'), {
+    status: 1,
+    stderr: /"h3" is down.*--without HOST/s,
+  });
+  t.match(await a.status(), { gossipEncryption: { mode: 'off' } });
+  t.match(await a.client('init', '--adopt', '--yes', '--without', 'h3'), { status: 0 });
+  await together([a, b]);
+  t.match(await a.client('peers', 'rm', 'h3'), { status: 0 }, 'a host that was left out can be removed');
+});

@@ -1,7 +1,6 @@
 /** `explain` follows a packet through its egress host. Real traffic confirms each verdict and each fix. */
 import tap from 'tap';
 import type { Test } from 'tap';
-import type { DaemonOptions } from '../../agent/demo/daemon-command.ts';
 import type { Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import { explainApi } from '../../agent/inspect/explain/api.ts';
@@ -9,7 +8,6 @@ import type { Explanation } from '../../agent/inspect/explain/schemas.ts';
 import { withClient } from '../../agent/platform/cli/client-command.ts';
 import { Fix } from '../drills/drill.ts';
 import { Terminal } from '../drills/terminal.ts';
-import { buildRelease } from '../released/build.ts';
 import { IS_SOAK, withSoak } from '../soak.ts';
 import { addNamespace, ipOf } from './attached.ts';
 import { WAIT_MS } from './closed-hosts.ts';
@@ -100,9 +98,9 @@ async function setUp(t: Test, encrypted: boolean) {
     return fixes as [Fix, ...Fix[]];
   }
 
-  async function restart(args: readonly string[] = [], options: DaemonOptions = {}): Promise<void> {
+  async function restart(args: readonly string[] = []): Promise<void> {
     await bed.daemonOf(server).stop();
-    await bed.start(server, args, options);
+    await bed.start(server, args);
   }
 
   const ips = [ipOf(attachment, 4), ipOf(attachment, 6)];
@@ -219,21 +217,16 @@ if (IS_SOAK) {
       await fails('h1 no-egress-host')
     )[0].do(/Start h2 and its overlayd service/, () => bed.start(server));
     await arrives();
-    await restart([], { program: buildRelease('71c9094') });
-    await (await fails('h1 no-egress-host'))[0].do(/Upgrade overlayd on h2/, () => restart());
-    await arrives();
   });
 
   netnsTest(
-    'a standby, an old host that asks, and ports behind the egress host',
+    'a standby, a third host that asks, and ports behind the egress host',
     EGRESS_PROGRAMS,
     async (t) => {
       const { bed, home, server, app, ips, untilPath, fails, restart } = await setUp(t, true);
       const third = bed.hosts[2]!;
-      const old = await bed.join(third, {}, [], { program: buildRelease('71c9094') });
+      await bed.join(third);
       for (const to of PUBLIC) await untilPath('h1 sent, h2 to-host', to, { at: third });
-      await old.stop();
-      await bed.start(third);
 
       await Promise.all([addLan(server), serveAt(app, ips)]);
       await serveAt(server, HOST_IN_LAN);

@@ -7,8 +7,6 @@ import tap from 'tap';
 import type { Test } from 'tap';
 import type { Container, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
-import { buildRelease } from '../released/build.ts';
-import { withSoak } from '../soak.ts';
 import { ANSWER_MS } from './answers.ts';
 import { startHost } from './attached.ts';
 import { testbedFor, whileFrozen } from './cluster.ts';
@@ -114,14 +112,12 @@ async function collideWithServices(
   return collide(client, backends);
 }
 
-/** `release` is the commit that the second host runs. */
-async function check(t: Test, fastPath: 'on' | 'off', release?: 'a1cfed7'): Promise<void> {
+async function check(t: Test, fastPath: 'on' | 'off'): Promise<void> {
   const { testbed, daemons } = testbedFor(t);
   const [h1, h2, outside] = [testbed.addHost(), testbed.addHost(), testbed.addHost()];
   // Only the client's host needs the option.
   const args = ['--fast-path', fastPath, '--hairpin', 'on'];
-  const program = release === undefined ? undefined : buildRelease(release);
-  daemons.push(await startHost(h1, { args }), await startHost(h2, { args: args.slice(0, 2), program }));
+  daemons.push(await startHost(h1, { args }), await startHost(h2, { args: args.slice(0, 2) }));
   await Promise.all(daemons.map((daemon) => daemon.ready(1)));
   const overlayd = async (line: string): Promise<string> =>
     (await daemons[0]!.client(...line.split(' '))).stdout;
@@ -277,9 +273,9 @@ async function check(t: Test, fastPath: 'on' | 'off', release?: 'a1cfed7'): Prom
   t.pass('the connections survive kill -9');
 }
 
-for (const [fastPath, release] of withSoak([['on'], ['off']], [['on', 'a1cfed7']]))
+for (const fastPath of ['on', 'off'] as const)
   netnsTest(
-    `a container keeps its address through DNAT, with the fast path ${fastPath}${release ? ' and a host of 0.4.0' : ''}`,
+    `a container keeps its address through DNAT, with the fast path ${fastPath}`,
     FAST_PATH_PROGRAMS,
-    (t) => check(t, fastPath, release),
+    (t) => check(t, fastPath),
   );

@@ -2,7 +2,6 @@
 import { rmSync } from 'node:fs';
 import { setTimeout as sleep } from 'node:timers/promises';
 import type { Test } from 'tap';
-import type { DaemonOptions } from '../../agent/demo/daemon-command.ts';
 import type { Daemon } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import { AttachClient } from './attached.ts';
@@ -26,7 +25,6 @@ export interface Layout {
   readonly hairpins?: boolean;
   /** Host a invites b. Otherwise, the first host invites all. */
   readonly joinsInLan?: boolean;
-  readonly optionsOf?: (role: Role) => DaemonOptions;
 }
 
 /** A host checks its address once a minute. */
@@ -70,7 +68,7 @@ export class HomeCluster {
     for (const role of layout.roles) {
       const place = role === 'c' ? await otherHome() : home;
       const host = await (isServer(role) ? addServer(testbed) : place.addHost(lastOf(role)));
-      const daemon = await start({ host }, [], layout.optionsOf?.(role));
+      const daemon = await start({ host });
       cluster.#daemons.set(role, daemon);
       if (role !== layout.roles[0]) await cluster.#join(role);
       else await daemon.client('init', ...(isServer(role) ? [] : ['--advertise-addr', home.publicIp]));

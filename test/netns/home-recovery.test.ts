@@ -3,7 +3,6 @@ import tap from 'tap';
 import type { Test } from 'tap';
 import type { Daemon } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
-import { buildRelease } from '../released/build.ts';
 import { shiftedClock } from '../released/restored.ts';
 import { soakOk, withSoak } from '../soak.ts';
 import { cloudTestbed, joinThrough } from './clouds.ts';
@@ -21,7 +20,6 @@ const HOUR_MS = 3_600_000;
 interface Variant {
   readonly fault: keyof typeof FAULTS;
   readonly io: 'batch' | 'dgram';
-  readonly isServerOld?: true;
   /** The fault spares a second server, which can therefore relay. */
   readonly hasRelay?: true;
   /** The errors of the clock at home in the restarts that follow. */
@@ -54,17 +52,13 @@ const FAULTS = {
   },
 };
 
-async function checkVariant(
-  t: Test,
-  { fault, io, isServerOld, hasRelay, clocksMs = [] }: Variant,
-): Promise<void> {
+async function checkVariant(t: Test, { fault, io, hasRelay, clocksMs = [] }: Variant): Promise<void> {
   const { testbed, start } = cloudTestbed(t);
   const home = await Home.create(testbed);
   await setNat(home, `snat to ${home.publicIp}`);
   const host = await home.addHost(10);
   const startHome = (wrapper: string[] = []): Promise<Daemon> => start({ host }, ['--io', io], { wrapper });
-  const program = isServerOld ? { program: buildRelease('a1cfed7') } : {};
-  const server = await start({ host: await addServer(testbed) }, [], program);
+  const server = await start({ host: await addServer(testbed) });
   let a = await startHome();
   await server.client('init');
   if (hasRelay) await joinThrough(server, await start({ host: await addServer(testbed) }));
@@ -104,13 +98,13 @@ for (const variant of withSoak<Variant, Variant>(
   [{ fault: 'no NAT', io: 'batch', clocksMs: [-HOUR_MS] }],
   [
     { fault: 'a former address', io: 'dgram', clocksMs: [10_000 * HOUR_MS, 0, -10_000 * HOUR_MS] },
-    { fault: 'no NAT', io: 'dgram', isServerOld: true },
-    { fault: 'a former address', io: 'batch', isServerOld: true },
+    { fault: 'no NAT', io: 'dgram' },
+    { fault: 'a former address', io: 'batch' },
     { fault: 'no NAT', io: 'batch', hasRelay: true },
   ],
 )) {
-  const { fault, io, isServerOld, hasRelay } = variant;
-  const servers = `${hasRelay ? 'two servers' : 'a server'}${isServerOld ? ' of 0.4.0' : ''}`;
+  const { fault, io, hasRelay } = variant;
+  const servers = hasRelay ? 'two servers' : 'a server';
   netnsTest(
     `a host with --io ${io} and ${servers} recovers from a mapping with ${fault}`,
     HOME_PROGRAMS,

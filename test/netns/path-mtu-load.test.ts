@@ -11,7 +11,6 @@ import type { Host } from '../../agent/demo/hosts.ts';
 import { sleep, until } from '../../agent/demo/process.ts';
 import type { Testbed } from '../../agent/demo/testbed.ts';
 import { transfer } from '../../agent/demo/transfer.ts';
-import { buildRelease } from '../released/build.ts';
 import { IS_SOAK, soakOk, withSoak } from '../soak.ts';
 import { PATIENCE_MS, startPair, untilPathMtu } from './fast-path-pair.ts';
 import type { Pair } from './fast-path-pair.ts';
@@ -33,10 +32,9 @@ const PROBE_RATE_MAX = 1_200;
 const QUEUES = { bfifo: 'bfifo limit 78884', pfifo: 'pfifo limit 50' };
 const LOADS = { UDP: ['-u', '-b', '12M', '-l', '1200'], TCP: ['-P', '4'] };
 
-type Mode = 'fast path on' | 'fast path off' | 'encrypted' | 'a peer of 0.6.0';
+type Mode = 'fast path on' | 'fast path off' | 'encrypted';
 
 async function start(t: Test, mode: Mode): Promise<Pair> {
-  const release = mode === 'a peer of 0.6.0' ? buildRelease('ee1ccfb') : undefined;
   const pair = await startPair(t, async (host) => {
     await canBeNarrowed(host);
     const args = ['--fast-path', mode === 'fast path off' ? 'off' : 'on'];
@@ -45,7 +43,7 @@ async function start(t: Test, mode: Mode): Promise<Pair> {
       writeFileSync(keyring, `${KEY}\n`, { mode: 0o600 });
       args.push('--keyring', keyring, '--network', ENCRYPTED_NETWORK);
     }
-    return { args, program: host.number === 2 ? release : undefined };
+    return { args };
   });
   await untilPathMtu(pair.daemons, 1500);
   return pair;
@@ -76,7 +74,7 @@ const CONGESTIONS = withSoak(
   [['bfifo', 'UDP', 'inside', 'encrypted']],
   [
     ['bfifo', 'UDP', 'outside', 'fast path off'],
-    ['bfifo', 'UDP', 'inside', 'a peer of 0.6.0'],
+    ['bfifo', 'UDP', 'inside', 'fast path on'],
     ['bfifo', 'TCP', 'inside', 'fast path on'],
     ['bfifo', 'TCP', 'outside', 'encrypted'],
     ['pfifo', 'UDP', 'inside', 'fast path off'],

@@ -4,7 +4,6 @@ import { until } from '../../agent/demo/process.ts';
 import { ACK, icmp, pattern, tcp, udp } from '../model/frame.ts';
 import { vxlan } from '../model/harness.ts';
 import { ROUTER } from '../model/router.ts';
-import { buildRelease } from '../released/build.ts';
 import { withSoak } from '../soak.ts';
 import { AttachClient, addNamespace, ipOf, startHost } from './attached.ts';
 import { WAIT_MS } from './closed-hosts.ts';
@@ -43,7 +42,6 @@ for (const [mode, start] of withSoak(
   [
     ['off', 'at first'],
     ['on', 'after a restart'],
-    ['on', 'after an upgrade'],
   ],
 ))
   netnsTest(
@@ -53,8 +51,7 @@ for (const [mode, start] of withSoak(
       const { testbed, daemons } = testbedFor(t);
       const [host, peer, lan] = [testbed.addHost(), testbed.addHost(), testbed.addHost()];
       const options = { args: ['--fast-path', mode] };
-      const program = start === 'after an upgrade' ? buildRelease('a1cfed7') : undefined;
-      for (const each of [host, peer]) daemons.push(await startHost(each, { ...options, program }));
+      for (const each of [host, peer]) daemons.push(await startHost(each, options));
       await Promise.all(daemons.map((daemon) => allKnown(daemon, 2)));
       const subnets = ['--subnet', '10.56.0.0/16', '--subnet', 'fd56::/64'];
       await daemons[0]!.json('networks', 'create', 'blue', '--vni', `${VNI}`, ...subnets);

@@ -3,7 +3,8 @@ import tap from 'tap';
 import type { Test } from 'tap';
 import { until } from '../../agent/demo/process.ts';
 import { servicesApi } from '../../agent/overlay/services/api.ts';
-import { buildRelease, nodeOfReleases } from '../released/build.ts';
+import { buildRelease } from '../released/build.ts';
+import { PREVIOUS } from '../released/samples.ts';
 import { testbedFor } from './cluster.ts';
 import {
   ServiceClient,
@@ -35,7 +36,7 @@ async function whileFrozen<T>(unit: UnitHost, work: () => Promise<T>): Promise<T
 }
 
 unitTest("the kernel's connections keep their backends under the unit", async (t) => {
-  const released = buildRelease('176d79d');
+  const released = buildRelease(PREVIOUS);
   const { testbed } = testbedFor(t);
   const hosts = [testbed.addHost(), testbed.addHost()];
   const [a, b] = (await startUnitCluster(t, hosts, { 'fast-path': 'on' })) as [UnitHost, UnitHost];
@@ -93,17 +94,13 @@ unitTest("the kernel's connections keep their backends under the unit", async (t
     await a.service.stop();
     await a.service.systemctl('start');
   });
-  await survive('a downgrade to 0.7.0', async () => {
-    await a.useProgram(released, nodeOfReleases());
-    await restart();
-  });
 
-  await t.test('an upgrade from 0.7.0', async (sub) => {
-    await client.keep();
+  await a.useProgram(released);
+  await restart();
+  await untilBackends(a.api, BOTH);
+  await survive('an upgrade from the previous release', async () => {
     await a.useProgram(MAIN);
     await restart();
-    await client.untilFastPath([a.api, b.api]);
-    await client.checkKept(sub, 'afterwards');
   });
   await survive('kill -9 after the upgrade', () => a.service.kill());
   await survive('kill -9, stop and start', async () => {

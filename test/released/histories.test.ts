@@ -1,27 +1,15 @@
-/** Runs the source of releases 0.4.0 to 0.6.0 on the simulator of test/history. */
+/** Runs the source of the previous release beside the current one, on the simulator of test/history. */
 import { join } from 'node:path';
 import t from 'tap';
-import { CASES } from '../history/cases.ts';
 import { runHistory } from '../history/history.ts';
-import type { Host } from '../history/host.ts';
 import { loadProgram } from '../history/program.ts';
-import { PROMISES } from '../history/promises.ts';
-import { withSoak } from '../soak.ts';
 import { buildProblem, buildRelease } from './build.ts';
-import type { Release } from './samples.ts';
+import { PREVIOUS } from './samples.ts';
 
-const skip = (['a1cfed7', '71c9094', 'ee1ccfb', '176d79d'] as const).map(buildProblem).find(Boolean) ?? false;
-const loadRelease = (release: Release = 'a1cfed7') => loadProgram(join(buildRelease(release), '../../..'));
+const skip = buildProblem(PREVIOUS) ?? false;
+const loadRelease = () => loadProgram(join(buildRelease(PREVIOUS), '../../..'));
 
-await t.test('the model detects the faults of 0.4.0', { skip }, async (test) => {
-  const released = await loadRelease();
-  for (const [title, promise, history] of withSoak(CASES.slice(0, 3), CASES.slice(3))) {
-    const failure = await runHistory(history, { programOf: () => released });
-    test.match(failure?.message, PROMISES[promise], `0.4.0 fails: ${title}`);
-  }
-});
-
-/** Host a runs the release, and the others run the current code. */
+/** Hosts a and p run the release, and the others run the current code. */
 const MIXED = {
   'the release proves its membership to a restored host':
     'cluster 1 b; backup b; join b a; create a red; wait 12; restore b',
@@ -43,52 +31,20 @@ const MIXED = {
     'cluster 1 a b c; create b red; run b red box1; publish b red 80; wait 12; stop b; wait 75; restart c; start b',
   'its use of a network counts while it is absent':
     'cluster 1 a b; create b red; wait 3; run a red box1; wait 12; cut a; restart b; rm b red',
-};
-
-/** Release 0.4.0 has no roles. Host p is a worker, and runs the release too. */
-const WITH_WORKERS = {
   'workers of both versions follow an encryption in place':
     'cluster 1 a b p y; create b red; run p red box1; run y red box2; wait 12; encrypt b red',
   'each version applies a demotion by the other':
     'cluster 1 a b c p; create a red; create b blue; wait 12; demote a c red; demote b p blue,red',
 };
 
-for (const release of withSoak(['ee1ccfb', '176d79d'], ['a1cfed7', '71c9094']))
-  await t.test(`the promises hold beside a host of ${release}`, { skip }, async (test) => {
-    const [released, current] = [await loadRelease(release), await loadProgram()];
-    const programOf = (host: string) => (host === 'a' || host === 'p' ? released : current);
-    for (const [title, history] of Object.entries({ ...MIXED, ...(release !== 'a1cfed7' && WITH_WORKERS) }))
-      test.error(await runHistory(history, { programOf }), title);
-  });
-
-await t.test('a host of 0.5.0 leaves no container of a confined network open', { skip }, async (test) => {
-  const [released, current] = [await loadRelease('71c9094'), await loadProgram()];
-  const programOf = (host: string) => (host === 'c' ? released : current);
-  let trace = '';
-  const refused = 'cluster 1 a c; create a red; wait 12; confine a red 80';
-  test.error(await runHistory(refused, { programOf, trace: (line) => (trace += line) }));
-  test.match(trace, 'overlayd on c cannot apply rules to all containers');
-
-  // The model expects all hosts to have the rules, so the late host joins after the history.
-  const failure = await runHistory('cluster 1 a; create a red; confine a red 80', {
-    programOf,
-    async inspect(world, step) {
-      world.check = async () => {};
-      for (const line of ['join a c', 'wait 12', 'run c red box9']) await step(line);
-      const [a, c] = world.hosts as [Host, Host];
-      const errorsOf = async (host: Host) =>
-        (await world.read(host, ({ features }) => features.findings()))!.flatMap(({ severity, what }) =>
-          severity === 'error' ? what : [],
-        );
-      test.match((await errorsOf(a)).join(), 'host "c" runs a version that cannot apply the stored entry');
-      test.match((await errorsOf(c)).join(), 'lacks the stored rules of network "red"');
-      test.match(c.daemon!.policy.list(), [{ rows: { isPending: true } }], 'its container is closed');
-    },
-  });
-  test.error(failure);
+await t.test('the promises hold beside a host of the previous release', { skip }, async (test) => {
+  const [released, current] = [await loadRelease(), await loadProgram()];
+  const programOf = (host: string) => (host === 'a' || host === 'p' ? released : current);
+  for (const [title, history] of Object.entries(MIXED))
+    test.error(await runHistory(history, { programOf }), title);
 });
 
-await t.test('lost encryption is reported beside a host of 0.4.0', { skip }, async (test) => {
+await t.test('lost encryption is reported beside a host of the previous release', { skip }, async (test) => {
   const [released, current] = [await loadRelease(), await loadProgram()];
   const isReported = async (steps: string): Promise<boolean> => {
     let checks: string[] = [];

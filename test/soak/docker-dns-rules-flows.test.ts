@@ -1,6 +1,6 @@
 /**
  * The suggested `dns:` rules of a short Docker job, whose resolver asks an outside server from inside the
- * container. A host of 0.4.0 reads the same flow log.
+ * container.
  */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
@@ -10,13 +10,10 @@ import type { Flow } from '../../agent/inspect/flows/schemas.ts';
 import { buildClients, clientsProblem, outcomesIn } from '../docker/dns-clients.ts';
 import { DriverHosts } from '../docker/driver-hosts.ts';
 import { IMAGE, engineProblem } from '../docker/engine.ts';
-import { attach } from '../netns/fast-path-hosts.ts';
 import { dnsmasqProblem, makeOutside, startDnsmasq } from '../netns/dns-bed.ts';
-import { dig } from '../netns/gateway-dns.ts';
 import { missing, rootTest } from '../netns/guard.ts';
-import { createPoliced, listen, startPolicyBed, targets, wrongVerdicts } from '../netns/policy-bed.ts';
+import { listen } from '../netns/policy-bed.ts';
 import { WAIT_MS } from '../netns/tokens.ts';
-import { buildProblem, buildRelease } from '../released/build.ts';
 
 const problem = testbedProblem()?.message ?? missing(['dig']) ?? dnsmasqProblem();
 
@@ -72,39 +69,3 @@ rootTest(
     t.strictSame(await run(...traffic), ['ok', 'ok'], 'the rules use the servers of daemon.json');
   },
 );
-
-rootTest('release 0.4.0 reads lines with DNS names', problem ?? buildProblem('a1cfed7'), async (t) => {
-  const program = buildRelease('a1cfed7');
-  const { testbed, daemons, start } = await startPolicyBed(t, 1);
-  const current = daemons[0]!;
-  const old = await start(testbed.addHost(), { program });
-  await Promise.all([current.ready(1), old.ready(1)]);
-  const outside = testbed.addHost();
-  makeOutside(outside, [current.host]);
-  await Promise.all([startDnsmasq(current.host, '127.0.0.1'), listen(outside, 80)]);
-  await createPoliced(current, 'blue', 81, 'labels');
-  const { place } = await attach(current, 'job', 'blue');
-  const file = join(current.host.scratch, 'rules.yaml');
-  writeFileSync(file, `services: { job: { labels: { overlayd.allow-out: 'dns:api.example.com:80' } } }`);
-  await current.json('policy', 'apply', 'blue', file);
-  const address = await dig(place, '10.81.0.1', 'api.example.com');
-  t.same(await wrongVerdicts(place, targets([address], 80, true)), []);
-  t.equal(await dig(place, '10.81.0.1', 'other.example.com'), 'NXDOMAIN');
-
-  const shows = async (daemon: typeof old): Promise<boolean> => {
-    const { stdout } = await daemon.host.exec([
-      process.execPath,
-      program,
-      'flows',
-      '--socket',
-      daemon.socket,
-    ]);
-    return [/ internet \(198\.51\.100\.1\) +80\/tcp +allowed/, / other\.example\.com +53\/udp +denied/].every(
-      (line) => line.test(stdout),
-    );
-  };
-  await t.resolves(until('the old host lists both flows', WAIT_MS, () => shows(old)));
-  await current.stop();
-  const downgraded = await start(current.host, { program });
-  await t.resolves(until('the old release restores both flows', WAIT_MS, () => shows(downgraded)));
-});

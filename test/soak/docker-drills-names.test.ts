@@ -1,12 +1,10 @@
-/** Drills for the further fixes of unrelated containers under one name, also beside release 0.7.0. */
+/** Drills for the further fixes of unrelated containers under one name. */
 import { until } from '../../agent/demo/process.ts';
 import { SHOP, compose, composeTest, createNetwork, startShop } from '../drills/compose-hosts.ts';
 import type { Project } from '../drills/compose-hosts.ts';
 import { runDrill } from '../drills/drill.ts';
-import { buildProblem, buildRelease } from '../released/build.ts';
 
 const WAIT_MS = 45_000;
-const RELEASE = '176d79d';
 const STAGING: Project = { name: 'staging', services: { db: { container_name: 'postgres' } } };
 
 composeTest('the other fixes', async (t) => {
@@ -68,24 +66,3 @@ composeTest('the other fixes', async (t) => {
   await recreated;
   t.notOk(recreation.checks.has('duplicate-name'), 'a container that Compose recreates is not reported');
 });
-
-composeTest(
-  'a host of release 0.7.0',
-  async (t) => {
-    const { h1, h2, works } = await startShop(t, { programs: [buildRelease(RELEASE)] });
-    await compose(h1, { name: 'tools', services: { shell: {} } }, 'up -d');
-    await runDrill(t, {
-      check: 'duplicate-name',
-      what: /"blog.db.1" on h1 \(project blog\), "shop.db.1" on h1 \(project shop\)/,
-      at: h2,
-      works,
-      mishap: () => compose(h1, { name: 'blog', services: { db: {} } }, 'up -d'),
-      follow: async (fix) => {
-        t.match(await h2.type('overlayd explain shell db --port 80'), /^Warning:/m, 'the old host sends');
-        t.match(await h1.type('overlayd explain web db --port 80'), /arrives/, 'the old host asks');
-        await fix.type(/^docker rm/, h1, { CONTAINER: '$(docker ps -qf name=blog)' });
-      },
-    });
-  },
-  buildProblem(RELEASE),
-);

@@ -8,7 +8,6 @@ import { addNamespace } from '../netns/attached.ts';
 import { WAIT_MS } from '../netns/closed-hosts.ts';
 import { EGRESS_PROGRAMS, HOST_IN_LAN, LAN, NAS, PUBLIC } from '../netns/egress-bed.ts';
 import { netnsTest } from '../netns/guard.ts';
-import { buildRelease } from '../released/build.ts';
 
 tap.setTimeout(1_800_000);
 
@@ -16,8 +15,7 @@ const findingsAt = async (at: Terminal) =>
   (await at.doctor()).filter(({ check }) => check === 'egress-hosts');
 
 netnsTest('named hosts that are unusable', EGRESS_PROGRAMS, async (t) => {
-  const program = buildRelease('71c9094');
-  const { bed, h1, h2, h3, leavesVia, restart, untilLogged } = await egressDrills(t);
+  const { bed, h1, h2, h3, leavesVia } = await egressDrills(t);
   await bed.join(h3.host);
   const onH1 = { at: h1, others: [h2], works: leavesVia(h2) };
 
@@ -35,31 +33,6 @@ netnsTest('named hosts that are unusable', EGRESS_PROGRAMS, async (t) => {
       },
     }),
   );
-
-  await t.test('the host is downgraded', (sub) =>
-    runDrill(sub, {
-      check: 'egress-hosts',
-      what: /cannot reach internet via its egress host h2, which runs a release without/,
-      ...onH1,
-      mishap: () => restart(h2, [], { program }),
-      follow: (fix) => fix.do(/^Upgrade overlayd on h2/, () => restart(h2)),
-    }),
-  );
-
-  await t.test('a host of an older release attaches a container', async (sub) => {
-    const what = /on h3 connect from their own host's address/;
-    const late = addNamespace(h3.host, 'late');
-    await restart(h3, [], { program });
-    await bed.attach(late);
-    await untilLogged(what);
-    await runDrill(sub, {
-      check: 'egress-hosts',
-      what,
-      ...onH1,
-      works: leavesVia(h2, late),
-      follow: (fix) => fix.do(/^Upgrade overlayd on h3/, () => restart(h3)),
-    });
-  });
 
   await bed.setOption('egress-via=internet@h2+internet@h3');
   await t.test('the host loses its grant, and the standby serves', (sub) =>

@@ -9,7 +9,6 @@ import { missing, rootTest } from '../netns/guard.ts';
 import { HomeCluster, isAtHome } from '../netns/home-layouts.ts';
 import type { Layout } from '../netns/home-layouts.ts';
 import { HOME_PROGRAMS } from '../netns/homes.ts';
-import { buildProblem, buildRelease } from '../released/build.ts';
 
 // The rows mostly wait.
 tap.jobs = 4;
@@ -25,9 +24,9 @@ const LAYOUTS: Readonly<Record<string, Layout>> = {
   'no server, and the other home first': { roles: ['a', 'c', 'b'], forwarded: 'a' },
 };
 
-function row(name: string, body: (t: Test) => Promise<void>, problem?: string): void {
+function row(name: string, body: (t: Test) => Promise<void>): void {
   if (!new RegExp(process.env['OVERLAYD_LAYOUTS'] ?? '').test(name)) return;
-  rootTest(name, testbedProblem()?.message ?? missing(HOME_PROGRAMS) ?? problem, (t) => {
+  rootTest(name, testbedProblem()?.message ?? missing(HOME_PROGRAMS), (t) => {
     t.setTimeout(2_400_000);
     return body(t);
   });
@@ -74,17 +73,3 @@ for (const [name, layout] of Object.entries(LAYOUTS)) {
       await cluster.check('new port forwarding');
     });
 }
-
-row(
-  'a neighbour of 0.4.0 uses the LAN, and is upgraded with a stale entry',
-  async (t) => {
-    const program = buildRelease('a1cfed7');
-    const optionsOf: Layout['optionsOf'] = (role) => (role === 'b' ? { program } : {});
-    const cluster = await HomeCluster.form(t, { roles: ['s', 'a', 'b'], optionsOf });
-    await cluster.check('joining');
-    await cluster.reinstall('a');
-    await cluster.restart('b');
-    await cluster.check('the upgrade');
-  },
-  buildProblem('a1cfed7'),
-);

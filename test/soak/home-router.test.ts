@@ -6,12 +6,11 @@ import { setTimeout as sleep } from 'node:timers/promises';
 import type { Test } from 'tap';
 import type { Daemon, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
-import { testbedProblem } from '../../agent/demo/testbed.ts';
 import { together } from '../netns/closed-hosts.ts';
 import { cloudTestbed, joinThrough } from '../netns/clouds.ts';
 import { whileFrozen } from '../netns/cluster.ts';
 import { attach, createNetwork } from '../netns/fast-path-hosts.ts';
-import { missing, netnsTest, rootTest } from '../netns/guard.ts';
+import { netnsTest } from '../netns/guard.ts';
 import {
   HOME_PROGRAMS,
   Home,
@@ -26,7 +25,6 @@ import {
 import { loaded, pings, serve } from '../netns/outside.ts';
 import { createPoliced } from '../netns/policy-bed.ts';
 import { WAIT_MS, problemsOf } from '../netns/tokens.ts';
-import { buildProblem, buildRelease } from '../released/build.ts';
 
 /** Longer than the routers keep a mapping, and than membership remembers a dead host. */
 const LONG_MS = 45_000;
@@ -246,50 +244,4 @@ netnsTest('join and the doctor report a line that drops large packets', HOME_PRO
   t.match(await joinThrough(server, again), { status: 1, stderr: /MSS clamping/ });
   await home.dropNothing();
   await until('the finding ends', WAIT_MS, async () => (await problemsOf(again)).length === 0);
-});
-
-const problem = testbedProblem()?.message ?? missing(HOME_PROGRAMS) ?? buildProblem('762d6c3');
-
-for (const [release, ...args] of [['762d6c3'], ['23de7d0'], ['ee1ccfb', '--workers', '2']] as const) {
-  rootTest(
-    `join names a server of release ${[release, ...args].join(' ')}, whose upgrade is enough`,
-    problem,
-    async (t) => {
-      const { testbed, start } = cloudTestbed(t);
-      const home = await Home.create(testbed);
-      const old = await start({ host: await addServer(testbed) }, [...args], {
-        program: buildRelease(release),
-      });
-      const a = await start({ host: await home.addHost(10) });
-      await old.client('init');
-      t.match(await joinThrough(old, a), {
-        status: 1,
-        stderr: `Upgrade ${old.host.name} to the version of this host`,
-      });
-      // The host at home must not notice the restart. It would then join again and see the new release.
-      const upgraded = await whileFrozen(a, async () => {
-        await old.stop();
-        return start(old, [...args]);
-      });
-      t.match(await joinThrough(upgraded, a), { status: 0, stderr: /^$/ });
-      await untilPath(upgraded, a, 'direct');
-    },
-  );
-}
-
-rootTest('a host of 0.3.0 that joins later keeps working', problem, async (t) => {
-  const { testbed, start } = cloudTestbed(t);
-  const home = await Home.create(testbed);
-  const [server, a] = (await form(t, start, [await addServer(testbed), await home.addHost(10)])) as [
-    Daemon,
-    Daemon,
-  ];
-  const old = await start({ host: await addServer(testbed) }, [], { program: buildRelease('762d6c3') });
-  t.match(await joinThrough(server, old), { status: 0 });
-  await attachEach([server, old, a], 'blue');
-  for (const daemon of [server, a])
-    await until('the doctor names the older host', WAIT_MS, async () =>
-      (await problemsOf(daemon)).some(({ cure }) => cure?.startsWith(`Upgrade ${old.host.name} `)),
-    );
-  t.pass('its containers reach those at home through the server, and the doctor asks for its upgrade');
 });

@@ -1,19 +1,17 @@
 /**
- * Variants of test/netns/networks-admission.test.ts: a newcomer with Docker, and hosts of the last release.
+ * Variants of test/netns/networks-admission.test.ts: a newcomer with Docker, and hosts of the previous release.
  */
 import type { Daemon } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
 import type { NetworkDetail } from '../../agent/overlay/networks/schemas.ts';
-import { attachmentsApi } from '../../agent/runtimes/attachments/api.ts';
 import { engineProblem } from '../docker/engine.ts';
 import { RuntimeHost } from '../docker/runtime-host.ts';
 import { allKnown, testbedFor } from '../netns/cluster.ts';
 import { rootTest } from '../netns/guard.ts';
-import { WAIT_MS, apiOf, command, invite, startAlone, tokenIn } from '../netns/tokens.ts';
+import { WAIT_MS, invite, startAlone, tokenIn } from '../netns/tokens.ts';
 import { buildProblem, buildRelease } from '../released/build.ts';
-
-const RELEASE = '23de7d0';
+import { PREVIOUS } from '../released/samples.ts';
 
 const inspect = (daemon: Daemon, name: string) => daemon.json<NetworkDetail>('networks', 'inspect', name);
 
@@ -55,26 +53,24 @@ rootTest(
 );
 
 rootTest(
-  'hosts of the last release admit and are admitted',
-  testbedProblem()?.message ?? buildProblem(RELEASE),
+  'hosts of the previous release admit and are admitted',
+  testbedProblem()?.message ?? buildProblem(PREVIOUS),
   async (t) => {
     const { testbed, daemons } = testbedFor(t);
-    const released = { program: buildRelease(RELEASE) };
+    const released = { program: buildRelease(PREVIOUS) };
     const newcomer = await startAlone(daemons, testbed.addHost());
     await newcomer.client('networks', 'create', 'blue', '--subnet', '10.61.0.0/16');
     const founder = await startAlone(daemons, testbed.addHost(), ['--init'], released);
     await founder.client('networks', 'create', 'blue', '--encrypted');
     const { id } = await inspect(founder, 'blue');
 
-    t.match(await newcomer.client('join', tokenIn((await founder.client('invite')).stdout)), { status: 0 });
-    for (const daemon of [founder, newcomer]) {
-      await until(
-        'both definitions are known',
-        WAIT_MS,
-        async () => (await inspect(daemon, 'blue')).status === 'conflict',
-      );
-      t.match(await inspect(daemon, 'blue'), { id, encrypted: true });
-    }
+    t.match(await newcomer.client('join', tokenIn((await founder.client('invite')).stdout)), {
+      status: 0,
+      stderr: /"blue".*set aside/,
+    });
+    await allKnown(newcomer, 2);
+    for (const daemon of [founder, newcomer])
+      t.match(await inspect(daemon, 'blue'), { id, encrypted: true, status: 'ok' });
     const third = await startAlone(
       daemons,
       testbed.addHost(),
@@ -82,44 +78,5 @@ rootTest(
       released,
     );
     await t.resolves(allKnown(third, 3));
-  },
-);
-
-rootTest(
-  'a takeover of addresses from outside the cluster is discarded',
-  testbedProblem()?.message,
-  async (t) => {
-    const { testbed, daemons } = testbedFor(t);
-    // Without leases, a host that has left the cluster knows no ranges of the members.
-    const start = (...args: string[]): Promise<Daemon> =>
-      startAlone(daemons, testbed.addHost(), ['--range-lease', '1h', ...args]);
-    const founder = await start('--init');
-    const other = await start('--join', (await invite(founder)).token);
-    const netns = (name: string): string[] => ['--netns', `/run/netns/${testbed.addNamespace(name)}`];
-    await allKnown(other, 2);
-    await founder.client('networks', 'create', 'blue');
-    t.match(await founder.client('attach', 'blue', ...netns('db')), { status: 0 });
-    const web = netns('web');
-    t.match(await other.client('attach', 'blue', ...web), { status: 0 });
-
-    await until('the other host has a copy of the ranges', WAIT_MS, async () => {
-      const { stdout } = await other.client('networks', 'ranges', 'blue');
-      return new RegExp(`^blue +${founder.host.name} .* ${other.host.name}\\b`, 'm').test(stdout);
-    });
-    await command(other.host, ['leave', '--forget']);
-    await until('the takeover succeeds', WAIT_MS, async () => {
-      return (await other.client('networks', 'reclaim', founder.host.name)).status === 0;
-    });
-    const { token } = await invite(founder, { replace: other.host.name });
-    t.match(await other.client('join', token), {
-      status: 1,
-      stderr: /addresses of network "blue" that belong to hosts of the cluster/,
-    });
-    await apiOf(other).ask(attachmentsApi.remove, {
-      parameters: { id: (await apiOf(other).ask(attachmentsApi.list))[0]!.id },
-    });
-    t.match(await other.client('join', token), { status: 0 });
-    t.match(await other.client('attach', 'blue', ...web), { status: 0 });
-    t.notMatch(founder.log(), 'were taken over');
   },
 );

@@ -1,12 +1,10 @@
-/** The ports of `overlayd services publish` on networks without `--opt mesh`, also beside a host of 0.5.0. */
+/** The ports of `overlayd services publish` on networks without `--opt mesh`. */
 import type { Daemon, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
-import { testbedProblem } from '../../agent/demo/testbed.ts';
 import { ask } from '../docker/mesh-clients.ts';
 import { allKnown, testbedFor } from '../netns/cluster.ts';
-import { missing, netnsTest, rootTest } from '../netns/guard.ts';
+import { netnsTest } from '../netns/guard.ts';
 import { WAIT_MS, serverAt, startServer, tracesOf } from '../netns/mesh-owners.ts';
-import { buildProblem, buildRelease } from '../released/build.ts';
 
 const args = ['--ip-forward', 'on'];
 
@@ -132,43 +130,3 @@ netnsTest('a host without containers opens only the published port', ['iptables'
     await closes(edge, 8080);
   });
 });
-
-rootTest(
-  'a host of 0.5.0 opens nothing more, and its upgrade opens no closed port',
-  testbedProblem()?.message ?? buildProblem('71c9094') ?? missing(['iptables', 'ss']),
-  async (t) => {
-    const { testbed, daemons } = testbedFor(t);
-    const [edge, inner, client] = [testbed.addHost(), testbed.addHost(), testbed.addHost()];
-    const server = edge.startDaemon({ args });
-    const released = inner.startDaemon({ args, program: buildRelease('71c9094') });
-    daemons.push(server, released);
-    await Promise.all(daemons.map((daemon) => daemon.ready(1)));
-    await released.json('networks', 'create', 'blue', '--opt', 'mesh');
-    await serve(released, 'blue', 'web', '-p', '7000:81');
-    await publish(released, 'web', '8000-8001:80-81');
-    t.equal(await serverAt(client, edge, 8001), 'web');
-    await released.json('networks', 'update', 'blue', '--opt', 'mesh=false');
-    for (const port of [7000, 8001]) await closes(edge, port);
-
-    const { stdout, stderr } = await server.client('services', 'publish', 'web', '8080:81', '-o', 'json');
-    t.match(JSON.parse(stdout), [{ closedOn: [{ host: 'h2', ports: '8080/tcp', reason: 'needs-upgrade' }] }]);
-    t.match(stderr, /mesh port 8080\/tcp is not open on h2: an older version/);
-    t.equal(await serverAt(client, edge, 8080), 'web', 'the container of the older host is a backend');
-    t.match((await server.client('services')).stdout, '*:8080->81/tcp (not on h2: needs-upgrade)');
-    t.equal(await serverAt(client, inner, 7000), 'web');
-    t.same([await tracesOf(edge, 7000), await tracesOf(inner, 8080)], [[], []]);
-
-    await released.stop();
-    const upgraded = (daemons[1] = inner.startDaemon({ args }));
-    await upgraded.ready(1);
-    t.equal(await serverAt(client, inner, 8080), 'web');
-    t.same(
-      [await tracesOf(edge, 8001), await tracesOf(inner, 8001)],
-      [[], []],
-      'the closed port stays closed',
-    );
-    t.match(await publish(upgraded, 'web', '8001:81'), [{ changed: true, closedOn: undefined }]);
-    t.equal(await serverAt(client, edge, 8001), 'web');
-    await server.json('services', 'unpublish', 'web', '8000');
-  },
-);
