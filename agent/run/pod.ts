@@ -130,7 +130,10 @@ export class Pod {
   }
 }
 
-/** A Node keeps the old port until it can move safely (gossip-port.ts), or another program has taken it. */
+/**
+ * A Node whose earlier run used port 7946 stays there, because the firewalls of its cluster may allow no
+ * other port. It takes the Nodes' port only if another program has taken 7946.
+ */
 async function firstGossipPort(config: RunConfig): Promise<number> {
   const { isGossipPortChosen, stateDir, advertiseAddr, gossipPort } = config;
   const hadOldPort = isGossipPortChosen === true && readOrigin(stateDir)?.addr.port === DEFAULT_GOSSIP_PORT;

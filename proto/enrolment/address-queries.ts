@@ -36,7 +36,8 @@ export class AddressQueries {
 
   /** Calls `onDone` once, without a report if the witness gave none. */
   ask(now: number, query: AddressQuery, onDone: (report?: AddressReport) => void): void {
-    const { witness, addr, ip, port = this.#deps.swim.self.addr.port } = query;
+    const { witness, addr, ip } = query;
+    const { port } = this.#deps.swim.self.addr;
     const keyHex = this.#roster.view.members.get(witness)?.keyHex;
     const isDialled =
       keyHex !== undefined &&

@@ -27,7 +27,7 @@ export const ADMISSION_FLAG = {
   repeated: 4,
   /** The host joined with an ephemeral token, and is removed automatically when it is gone. */
   ephemeral: 8,
-  /** The admission has a grant. Releases up to 0.4.0 refuse it. */
+  /** The admission has a grant. */
   worker: 16,
 } as const;
 

@@ -22,7 +22,7 @@ const REMAINING_MAX_MS = TTL_MAX_MS + 24 * 3_600_000;
 export const hashOfLines = (crypto: TunnelCrypto, lines: Iterable<string>): string =>
   toHex(crypto.hash(encodeText([...lines].sort().join('\n'))));
 
-/** Empty without a checkpoint, so that hashes equal those of older versions. */
+/** The checkpoint's part of the hashes that members compare. */
 export const checkpointLines = ({ checkpoint }: Ledger): string[] =>
   checkpoint === undefined ? [] : [`checkpoint ${checkpoint.hash}`];
 

@@ -16,7 +16,7 @@ import type { Ledger } from './ledger.ts';
 import { compare, membershipOf } from './membership.ts';
 import type { NamedKey } from './membership.ts';
 
-/** The first checkpoint ends the support of older versions, so small clusters never get one. */
+/** A short history costs little, so small clusters never get a checkpoint. All members must use one value. */
 export const FIRST_CHECKPOINT_REVOCATIONS = 512;
 const REVOCATIONS_STEP = 128;
 const INVITATIONS_STEP = 32;

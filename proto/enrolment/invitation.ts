@@ -5,7 +5,7 @@
  *   32-byte inviter's key · u8 n · n × 32-byte issuer's key · the networks of a worker
  *
  * The expiry is in milliseconds since 1970. Any administrator may set "closed", which is final.
- * Release 0.3.0 forwards an invitation without the flag "ephemeral", so the expiry `NEVER_MS` implies it.
+ * A reusable invitation with the expiry `NEVER_MS` is ephemeral, also without that flag.
  */
 import { ByteReader, ByteWriter, WireError, fromHex, toHex } from '../bytes.ts';
 import type { Address } from '../env.ts';

@@ -30,7 +30,7 @@ export interface Welcome {
   readonly founding: Admission;
   readonly lists: Lists;
   readonly keys: Uint8Array;
-  readonly survey: readonly Uint8Array[] | undefined;
+  readonly survey: readonly Uint8Array[];
 }
 
 export interface JoiningParts {
@@ -64,7 +64,8 @@ const MOVED_GRACE_MS = 1_500;
 /** The refusals after which the attempts continue, each with its error. */
 const TEMPORARY: Partial<Record<Refusal['reason'], string>> = {
   unavailable: 'the host cannot admit others at the moment',
-  'older-members': 'the token admits workers, but HOST has not announced a version with roles',
+  // Until 0.10.0: only an issuer of 0.8.0 sends this refusal.
+  'older-members': 'the token admits workers, but the issuer does not know the version of HOST',
   'name-pending': 'an ephemeral host still has this name',
 };
 
@@ -173,9 +174,9 @@ export class Joining {
     let reader: ListReader | undefined;
     let hasHandshake = false;
     let reachedKeyHex = attempt.issuer.keyHex;
-    const entries: Uint8Array[] = [];
-    let survey: Welcome['survey'];
     const { networks, swim } = this.#parts.deps;
+    const survey: Uint8Array[] = [];
+    let isSurveying = networks !== undefined;
     const formerCheckpoint = this.#parts.formerCheckpoint();
     const join: JoinMessage = {
       type: 'join',
@@ -195,15 +196,14 @@ export class Joining {
         return { ...join, ...(networks !== undefined && { wantsSurvey: true }) };
       },
       handleMessage: (now, message) => {
-        const isSurveying = reader === undefined && survey === undefined;
         if (this.#isStopped) finish(undefined);
-        else if (isSurveying && message.type === 'survey') entries.push(message.bytes);
+        else if (isSurveying && message.type === 'survey') survey.push(message.bytes);
         else if (isSurveying && message.type === 'end') {
-          survey = entries;
+          isSurveying = false;
           this.#objection = networks?.check(survey);
           channel.send([this.#objection === undefined ? join : { type: 'done' }]);
           if (this.#objection !== undefined) finish(this.#objection.what);
-        } else if (reader === undefined && message.type === 'welcome')
+        } else if (!isSurveying && reader === undefined && message.type === 'welcome')
           reader = new ListReader(this.#parts.deps, undefined);
         else if (reader === undefined && message.type === 'refused') {
           finish(TEMPORARY[message.refusal.reason]?.replace('HOST', message.refusal.detail));

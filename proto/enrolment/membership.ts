@@ -53,7 +53,7 @@ export interface Membership {
   /** Both are in canonical form. */
   readonly revoked: ReadonlySet<string>;
   readonly demoted: ReadonlySet<string>;
-  /** Whether the stored history contains a worker, so that releases up to 0.4.0 cannot read it. */
+  /** Whether the stored history contains a worker. */
   readonly hasRoles: boolean;
   /** The admitted keys whose admissions and revocations count. */
   readonly admins: ReadonlySet<string>;

@@ -54,10 +54,7 @@ export type Message =
   | { readonly type: 'forwarder'; readonly keyHex: string }
   /** See uplink-channels.ts. */
   | { readonly type: 'uplink-request'; readonly port: number }
-  /**
-   * The secret of a reusable token and its invitation, for another issuer. Older versions ignore a
-   * `worker-secret`, with which they would admit administrators.
-   */
+  /** The secret of a reusable token and its invitation, for another issuer. Workers' tokens use the second. */
   | { readonly type: 'secret' | 'worker-secret'; readonly secret: Uint8Array; readonly bytes: Uint8Array };
 
 /** The type byte is the position in this list, counted from 1. */
@@ -96,6 +93,7 @@ const REASONS: readonly Refusal['reason'][] = [
   'not-member',
   'other-name',
   'name-pending',
+  // Until 0.10.0: only an issuer of 0.8.0 sends this reason. Its position must stay reserved afterwards.
   'older-members',
   'worker-token',
 ];

@@ -2,7 +2,7 @@
  * Answers the SYNC of a key that is not admitted here. This host may have missed the admission, or lost it in
  * a restore, and may know no other member that could deliver it. So the dialler can prove its membership.
  *
- * The listener replies with a hash that differs, which makes a dialler of any release send its lists. It
+ * The listener replies with a hash that differs, which makes the dialler send its lists. It
  * sends its own lists only if they contain a chain of signatures from an admitted key to the dialler's.
  *
  * Anyone with the cluster id gets this far. Only the signatures of admitted keys are therefore verified, the
@@ -23,7 +23,7 @@ import type { Message } from './messages.ts';
 import type { Lists, Roster } from './roster.ts';
 import type { Sync } from './sync.ts';
 
-/** A dialler of 0.4.0 understands a refusal only as the first reply, so it gets one between two requests. */
+/** One dialler is asked for its lists at most this often, and is refused in between. */
 const ASK_GAP_MS = 20_000;
 const ASKED_PER_SECOND = 1;
 const ASKED_AT_ONCE = 4;

@@ -346,7 +346,7 @@ export class Syncs {
     // Only the host behind a router can open the connection to a new member.
     if (![...ledger.addresses].every(isKept) || (hasGrown && isStandIn(swim.self.addr.ip)))
       this.#roster.learn(now, { ...ledger, addresses });
-    else if (hasGrown) this.#roster.learnHints(now, { addresses });
+    else if (hasGrown) this.#roster.learnAddresses(now, addresses);
     return this.#scanned;
   }
 

@@ -16,13 +16,7 @@ export function endpointAddresses(endpoints: readonly Winner[]): readonly string
   if (endpoints.length === 0) return undefined;
   const live = endpoints.filter(({ held }) => !held);
   return (live.length > 0 ? live : endpoints).flatMap(({ ips }) =>
-    // Records of the first release do not distinguish assigned from learned addresses.
-    ips
-      .filter(
-        ({ ip, isAssigned, isFirstRelease = false }) =>
-          (isAssigned || isFirstRelease) && !LINK_LOCAL.test(ip),
-      )
-      .map(({ ip }) => ip),
+    ips.filter(({ ip, isAssigned }) => isAssigned && !LINK_LOCAL.test(ip)).map(({ ip }) => ip),
   );
 }
 

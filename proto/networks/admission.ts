@@ -7,7 +7,7 @@
  * body:
  *
  *   1 a definition (proto/state/values/network.ts) ·
- *   2 a removed network: id 16 bytes · its removal (proto/state/values/network-gone.ts), absent up to 0.5.0 ·
+ *   2 a removed network: id 16 bytes · its removal (proto/state/values/network-gone.ts) ·
  *   3 an address pool: network id 16 bytes · u8 family · lineage (ms varint, origin text) · varint n · n ×
  *   incarnation u32
  *
@@ -36,7 +36,7 @@ export interface SurveyedPool {
 
 interface SurveyedRemoval {
   readonly id: string;
-  readonly record?: GoneNetwork;
+  readonly record: GoneNetwork;
 }
 
 export interface Survey {
@@ -54,9 +54,6 @@ export interface Clash {
   readonly other: NetworkValue | undefined;
 }
 
-/** The empty survey that applies when the issuer is too old to send one. */
-export const NO_SURVEY: Survey = { networks: [], removed: [], pools: [] };
-
 const KIND = { network: 1, removed: 2, pool: 3 } as const;
 const INCARNATIONS_MAX = 8_192;
 
@@ -69,9 +66,7 @@ export function encodeSurvey({ networks, removed, pools }: Survey): Uint8Array[]
   };
   return [
     ...networks.map((network) => entry(KIND.network, encodeNetwork(network))),
-    ...removed.map(({ id, record }) =>
-      entry(KIND.removed, fromHex(id)).raw(record ? encodeGone(record) : new Uint8Array()),
-    ),
+    ...removed.map(({ id, record }) => entry(KIND.removed, fromHex(id)).raw(encodeGone(record))),
     ...pools.map(poolEntry),
   ].map((writer) => writer.finish());
 }
@@ -85,7 +80,7 @@ export function decodeSurvey(entries: readonly Uint8Array[]): Survey {
     if (kind === KIND.network) networks.push(decodeNetwork(r.take(r.left)));
     else if (kind === KIND.removed) {
       const id = toHex(r.take(NETWORK_ID_BYTES));
-      removed.push(r.left === 0 ? { id } : { id, record: decodeGone(r.take(r.left)) });
+      removed.push({ id, record: decodeGone(r.take(r.left)) });
     } else if (kind === KIND.pool) {
       pools.push({
         network: toHex(r.take(NETWORK_ID_BYTES)),
@@ -158,7 +153,7 @@ export function admittedNetworks(saved: SavedNetworks, survey: Survey, nowHlc: b
     }));
   return {
     made: [...shared.values(), ...own],
-    gone: survey.removed.flatMap(({ id, record }) => (record ? { id, ...record } : [])).slice(-GONE_MAX),
+    gone: survey.removed.map(({ id, record }) => ({ id, ...record })).slice(-GONE_MAX),
     setAside: [...(saved.setAside ?? []), ...saved.made.filter((network) => clashing.has(network))].slice(
       -NETWORKS_MAX,
     ),

@@ -1,6 +1,6 @@
 /**
  * The label that records when each option of a network last changed, and whether the network has stored
- * rules. It is a label because 0.4.0 preserves unknown labels, but drops unknown fields.
+ * rules.
  *
  * The value lists a letter and a time (ms since 1970, base 36) for each entry, separated by commas. The
  * times only order changes, and are never read as ages. Unknown letters belong to later versions.

@@ -3,8 +3,8 @@
  * network of that name does not inherit them, so every host compares that network with the record. Only
  * encryption that an update has set is inherited, because no Compose file or script repeats that.
  *
- * The record uses labels, because 0.4.0 preserves those. Their names sort after all other labels of a
- * removal. A version that adds them therefore usually supersedes the other versions without a new revision.
+ * The record uses labels, whose names sort after all other labels of a removal. A version that adds them
+ * therefore usually supersedes the other versions without a new revision.
  */
 import type { MadeNetwork } from '../state/values/network.ts';
 import { onlyLabels, withoutLabels } from './change-times.ts';

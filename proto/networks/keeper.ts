@@ -348,8 +348,8 @@ export class NetworkKeeper {
   }
 
   /**
-   * Hosts of 0.4.0 merge an alias only while the network has all of its labels. Returns new revisions of the
-   * aliases that have times or any label that the network lacks, or that lack its encryption.
+   * An alias keeps only the labels that its network has too. Returns new revisions of the aliases that have
+   * times or any label that the network lacks, or that lack its encryption.
    */
   #trimAliases(ids: readonly string[], { encrypted, mtu, made: { labels } }: MadeNetwork): MadeNetwork[] {
     return ids

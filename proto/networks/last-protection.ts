@@ -90,7 +90,7 @@ export function withFixedLabels(protection: LastProtection, other: Labels): Last
   return withLabels(protection, addedFixedLabels(protection.labels, other));
 }
 
-/** Adds the options of `other` to a removal by an older host, which records only their times. */
+/** Adds the options of `other` to a removal that has only their times, as a stored one may. */
 export function withOmittedOptions(protection: LastProtection, other: Labels): LastProtection {
   const { labels } = protection;
   const isOmitted = (option: InheritedOption): boolean =>

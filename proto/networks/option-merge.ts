@@ -2,8 +2,8 @@
  * Merges two versions of a network, so that each option keeps its latest value (change-times.ts).
  *
  * The higher revision wins, then the lower bytes. The winner takes each option that the loser has changed
- * later, and then gets a new revision, which hosts of 0.4.0 accept as an ordinary update. The mark of the
- * stored rules merges without a new revision, so it never displaces an update by such a host.
+ * later, and then gets a new revision. The mark of the stored rules merges without a new revision, so it
+ * never displaces an update.
  *
  * Encryption needs no time, because it can only be turned on: the result is encrypted if either version is.
  */
@@ -33,10 +33,7 @@ import { strictness } from './protections.ts';
  */
 export const UNTIMED_REVISION = 2 ** 31;
 
-/**
- * Marks a network that an update has encrypted, and its successors. A running host of 0.4.0 needs the label
- * too, because that version rewrites its data path only when a label changes.
- */
+/** Marks a network that an update has encrypted, and its successors. */
 export const ENCRYPTED_LABEL = 'overlayd.encrypted';
 
 /** Returns `known` itself if the other version adds nothing. */
@@ -65,7 +62,7 @@ function mergeOptions(known: MadeNetwork, other: MadeNetwork): MadeNetwork {
   const labels = withLaterOptions(own, loser.made.labels, lead === 0);
   const marked = withRulesMark(labels, rulesMarkOf(loser.made.labels));
 
-  // Hosts of 0.4.0 compare the marks too, so they may have chosen the other version.
+  // The winner of a tie between versions with times gets a new revision. All hosts must apply this rule.
   const isTie = lead === 0 && order !== 0 && TIMES_LABEL in marked;
   if (labels !== own || isTie) return revised(winner, marked) ?? winner;
   return marked === own ? winner : { ...winner, made: { ...winner.made, labels: marked } };

@@ -2,8 +2,8 @@
  * The table of network options, with what all hosts must agree on: how an option is stored, merged and
  * inherited. agent/overlay/networks/option-table.ts adds what users see.
  *
- * An option is stored as the label `overlayd.NAME`, and only if it differs from its default. A host of an
- * older version keeps a label that it does not know, and behaves as with the default.
+ * An option is stored as the label `overlayd.NAME`, and only if it differs from its default. A host keeps
+ * a label that it does not know, and behaves as with the default.
  */
 import type { NetworkOrigin } from '../state/values/network.ts';
 
@@ -40,8 +40,8 @@ interface OptionRow {
     /** For each level from 1, the end of "The network is …". A level that blocks nothing has no text. */
     readonly texts: readonly string[];
     /**
-     * Some releases omit the option when they remove or create a network, so the other hosts restore it. That
-     * is true of every option that is newer than 0.5.0.
+     * The other hosts restore the option if a removal or a successor lacks it, as when the creator did not
+     * know the predecessor. A stored record may also be older than the option.
      */
     readonly isRestored: boolean;
   };

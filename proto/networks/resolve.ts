@@ -9,8 +9,7 @@
  * everything, because networks are few.
  *
  * Among separate networks with one name, protection counts before age: an encrypted network gets the name, or
- * else an internal one. Earlier versions give the name to the oldest. They merge and separate the same
- * definitions, so hosts of all versions agree on which containers share a network.
+ * else an internal one.
  */
 import { ByteWriter, encodeText, toHex } from '../bytes.ts';
 import { memoized } from '../maps.ts';

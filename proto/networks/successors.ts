@@ -42,7 +42,7 @@ export function withMissedUpdates(
     const missed = missedOptionLabels(network, earlier, option);
     if (missed !== undefined) labels = withOptionOf(labels, missed, option);
 
-    // An option without a time was named at the creation, or the creator ran 0.4.0.
+    // An option without a time was named at the creation.
     const sources = aliases.map(({ made }) => made.labels);
     if (timeOf(labels, option) >= 0) sources.push(...predecessors);
 

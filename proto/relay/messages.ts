@@ -5,7 +5,7 @@
  *   route probe (16)     0x20 · kind 1 · 0 ×6 · token 8, big-endian         kind 1: request, 2: answer
  *
  * An answer takes the same path as its request and repeats its random token, so only hosts on that path can
- * forge it. These messages are sent only to hosts that announce CAPABILITY.relayed (proto/swim/meta.ts).
+ * forge it.
  */
 import { PROBE, isProbe } from '../pmtu/messages.ts';
 import { readU64, writeU64 } from '../tunnel/messages.ts';

@@ -12,8 +12,6 @@ import type { EndpointValue, IpClaim } from '../state/values/endpoint.ts';
 /** An IP of one endpoint. */
 export interface ClaimedIp extends IpClaim {
   readonly ip: string;
-  /** The claim has no time and no assigned flag of its own, because its host runs the first release. */
-  readonly isFirstRelease?: boolean;
 }
 
 /** One endpoint's claim on one IP. */
@@ -22,15 +20,11 @@ export interface IpOwner extends IpClaim {
   /** The owning host is down, and its records are kept until their hold time expires. */
   readonly held: boolean;
   readonly mac: number;
-  readonly isFirstRelease?: boolean;
 }
 
-/**
- * The IPs of an endpoint record without duplicates. Records of the first release contain no claim times, so
- * the record's own time is used.
- */
+/** The IPs of an endpoint record without duplicates. A record that ends before its claims has its own time. */
 export function claimedIps({ ips, claims }: EndpointValue, hlc: bigint): ClaimedIp[] {
-  const unknown = { sinceMs: hlcMs(hlc), isAssigned: false, isFirstRelease: true };
+  const unknown = { sinceMs: hlcMs(hlc), isAssigned: false };
   const claimed = ips.map((ip, i) => ({ ip, ...(claims?.[i] ?? unknown) }));
   return claimed.filter(({ ip }, i) => ips.indexOf(ip) === i);
 }

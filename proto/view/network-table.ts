@@ -247,17 +247,13 @@ export class NetworkTable {
     if (before !== undefined) this.#onReassigned(ip, mac);
   }
 
-  #addIp(
-    { ip, sinceMs, isAssigned, isFirstRelease = false }: ClaimedIp,
-    mac: number,
-    { owner, held }: Winner,
-  ): void {
+  #addIp({ ip, sinceMs, isAssigned }: ClaimedIp, mac: number, { owner, held }: Winner): void {
     let macs = this.#macsOfIp.get(ip);
     if (macs === undefined) {
       macs = new RankedMacs();
       this.#macsOfIp.set(ip, macs);
     }
-    macs.set({ owner, held, mac, sinceMs, isAssigned, isFirstRelease });
+    macs.set({ owner, held, mac, sinceMs, isAssigned });
   }
 
   #dropIp(ip: string, mac: number): void {

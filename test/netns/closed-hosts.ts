@@ -7,6 +7,7 @@ import { Ping } from '../../agent/demo/ping.ts';
 import { until } from '../../agent/demo/process.ts';
 import { doctorApi } from '../../agent/inspect/doctor/api.ts';
 import { keyringApi } from '../../agent/cluster/keyring/api.ts';
+import type { Finding } from '../../agent/platform/base/findings/finding.ts';
 
 export const WAIT_MS = 90_000;
 export const PLAIN = ['--network', 'name=overlay,vni=4096,subnet=10.42.0.0/16,tap=tap0'];
@@ -52,7 +53,7 @@ export function together(daemons: readonly Daemon[]): Promise<string> {
 }
 
 /** Waits until `overlayd doctor` has such a finding. */
-export function finding(daemon: Daemon, what: RegExp): Promise<unknown> {
+export function finding(daemon: Daemon, what: RegExp): Promise<Finding> {
   return until(`the doctor of ${daemon.host.name} says ${what}`, WAIT_MS, async () => {
     const findings = await apiOf(daemon)
       .ask(doctorApi.findings)

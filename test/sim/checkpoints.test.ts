@@ -157,38 +157,6 @@ void tap.test('the vote of a member counts after it has left', async (t) => {
   t.same(checkpointsOf(fleet), [2, 2, 2]);
 });
 
-void tap.test('older members keep their limits in force, also while they are down', async (t) => {
-  const [fleet, a, b, c] = chain('a', 'b', 'c');
-  fleet.model('vm', a);
-  for (const host of [b, c]) {
-    host.isOlder = true;
-    host.restart();
-  }
-  fleet.removeMany(a, 819);
-  t.same(checkHistory(a.enrolment), []);
-  fleet.removeMany(a, 205);
-  fleet.wait(a);
-  t.match(checkHistory(a.enrolment), [
-    { severity: 'warn', what: 'one host has signed 1024 of at most 1024 revocations' },
-    { severity: 'warn', what: /waits for members that run an older version: b, c$/ },
-  ]);
-  t.throws(() => a.revoke(c), /table is full/);
-  for (const { node } of [b, c]) node.crash();
-  a.restart();
-  t.throws(() => remove(fleet, { name: 'vm' }, a), /table is full/);
-  remove(fleet, c, a);
-  b.isOlder = false;
-  b.node.start();
-  fleet.settle();
-  fleet.wait(a);
-  t.same(
-    checkpointsOf(fleet),
-    [3, 3],
-    'the clean-up starts when the last older member is upgraded or removed',
-  );
-  t.same(checkHistory(a.enrolment), []);
-});
-
 void tap.test(
   'a restored disk catches up, and brings back neither a removed host nor a cancelled token',
   async (t) => {

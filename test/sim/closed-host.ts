@@ -15,13 +15,12 @@ import { ClusterKeysDriver } from '../../proto/keyring/cluster-keys-driver.ts';
 import { ClusterRing } from '../../proto/keyring/cluster-ring.ts';
 import type { SavedClusterRing } from '../../proto/keyring/cluster-ring.ts';
 import { Keyring } from '../../proto/memberlist/keyring.ts';
-import { TABLE } from '../../proto/state/interface.ts';
 import type { StateChange } from '../../proto/state/interface.ts';
 import { answerBanned, feedState, sendState } from '../../proto/state/replica/over-swim.ts';
 import { State } from '../../proto/state/replica/state.ts';
 import type { IdentityList } from '../../proto/state/trust/identities.ts';
 import type { RevocationAction } from '../../proto/state/trust/revocation.ts';
-import { CAPABILITY, announcedKeys, decodeMeta, encodeMeta } from '../../proto/swim/meta.ts';
+import { announcedKeys, decodeMeta, encodeMeta } from '../../proto/swim/meta.ts';
 import { relocatedMeta, relocationCheck } from '../../proto/swim/relocation.ts';
 import type { EncryptionDeps } from '../../proto/swim/encryption.ts';
 import type { SwimEvent } from '../../proto/swim/interface.ts';
@@ -72,8 +71,6 @@ export class ClosedHost implements Host {
   saved: SavedCluster | undefined;
   /** See ClosedHostOptions. A change takes effect at the next start. */
   capabilities: number;
-  /** From its next start, it neither announces the capabilities for checkpoints and roles nor votes. */
-  isOlder = false;
   /** See ClosedHostOptions. A change takes effect at the next start. */
   version: string | undefined;
   /** Called before `saved` changes. It throws to simulate a full disk. */
@@ -209,20 +206,14 @@ export class ClosedHost implements Host {
       { node: name, epoch },
       { ...identity, rng, wall, lag, identities: { listed }, revocations },
     );
-    const put = state.put.bind(state);
-    if (this.isOlder)
-      state.put = (...record) => (record[2] === TABLE.checkpointVote ? undefined : put(...record));
-    const capabilities = this.capabilities | (this.isOlder ? 0 : CAPABILITY.checkpoints | CAPABILITY.roles);
+    const { capabilities } = this;
     const running: Running = { state, keyring: Keyring.empty() };
     this.#running = running;
     let keys: ClusterKeysDriver | undefined;
     let keysMs = 0;
     return {
       delegate: state.delegate,
-      isSignedRelocation:
-        capabilities & CAPABILITY.relocation
-          ? relocationCheck(state.identities, identity.verifier)
-          : undefined,
+      isSignedRelocation: relocationCheck(state.identities, identity.verifier),
       meta: encodeMeta({
         stateProtocolMin: 1,
         stateProtocolMax: 1,

@@ -3,7 +3,6 @@ import { EphemeralKeeper } from '../../agent/overlay/removal/ephemeral-keeper.ts
 import { keeperHost } from '../../agent/overlay/removal/keeper-host.ts';
 import type { KeeperHost } from '../../agent/overlay/removal/keeper-host.ts';
 import { OwnRemoval } from '../../agent/overlay/removal/own-removal.ts';
-import { CAPABILITY } from '../../proto/swim/meta.ts';
 import { recordingLog } from '../agent/recording-log.ts';
 import { cheapIdentity } from './cheap-identity.ts';
 import { ClosedCluster } from './closed-cluster.ts';
@@ -22,7 +21,7 @@ export class EphemeralFleet extends ClosedCluster {
   }
 
   /** A new machine with a new key, which is not a member yet. */
-  start(name: string, capabilities: number = CAPABILITY.keeper | CAPABILITY.keepsContainers): ClosedHost {
+  start(name: string, capabilities = 0): ClosedHost {
     const host = this.add(name, { identity: cheapIdentity(`${name} ${this.#keepers.size}`), capabilities });
     const remove = (other: string): void => this.#hostOf(host).remove(other);
     const members: KeeperHost['members'] = () => this.#hostOf(host).members();
@@ -53,8 +52,8 @@ export class EphemeralFleet extends ClosedCluster {
   }
 
   /** Starts a host, and lets it join with the token. */
-  vm(name: string, token: string, capabilities?: number): ClosedHost {
-    const host = this.start(name, capabilities);
+  vm(name: string, token: string): ClosedHost {
+    const host = this.start(name);
     const outcome = this.join(host, token);
     if (outcome !== 'joined') throw new Error(`${name} was not admitted: ${JSON.stringify(outcome)}`);
     this.sim.run(3_000);

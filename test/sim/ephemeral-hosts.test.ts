@@ -16,9 +16,6 @@ const EPHEMERAL = { isReusable: true, isEphemeral: true, ttlMs: Infinity };
 /** More than gossip needs to find that a host is down. */
 const DETECTION_MS = 60_000;
 
-/** The capabilities of a host that detaches its containers after any removal. */
-const OLDER = CAPABILITY.keeper;
-
 const invitationOn = ({ enrolment }: ClosedHost, id: string) =>
   enrolment.invitations().find((each) => each.id === id);
 
@@ -52,58 +49,33 @@ void t.test('one permanent host removes the hosts that left or vanished, and no 
   t.match(fleet.join(fleet.start('p0'), token), { reason: 'name-taken' }, 'a permanent name is never free');
 });
 
-void t.test(
-  'only the majority removes hosts of 0.4.0, and the minority removes none after the partition',
-  async (t) => {
-    const fleet = new EphemeralFleet();
-    const [lowest, second, third] = fleet.permanent(3) as Three;
-    const { token } = lowest.invite(EPHEMERAL);
-    const [near, far] = [fleet.vm('near', token, OLDER), fleet.vm('far', token, OLDER)];
-    t.equal(fleet.keeperOf(far).name, lowest.name);
-    fleet.partition([lowest, far], [second, third, near]);
-    fleet.sim.run(TIMEOUT_MS + DETECTION_MS);
-    t.same(fleet.removals, [`${second.name} removes far`]);
-    t.match(fleet.keeperOf(lowest), { pause: { reason: 'no-majority', voters: 3 }, absent: ['near'] });
-    t.notOk(fleet.findsOwnRemoval(far, token, 2_000));
-
-    // The permanent hosts meet first, so the new keeper finds "near" down.
-    fleet.partition([lowest, second, third, far], [near]);
-    t.ok(fleet.findsOwnRemoval(far, token, DETECTION_MS));
-    fleet.sim.run(DETECTION_MS);
-    t.match(fleet.keeperOf(lowest), { isActing: true, absent: ['near'] });
-    fleet.sim.network.heal();
-    t.ok(fleet.together([lowest, second, third, near], DETECTION_MS));
-    t.equal(fleet.removals.length, 1);
-    t.notOk(fleet.findsOwnRemoval(near, token, 2_000));
-  },
-);
-
-void t.test('of two permanent hosts, the one with the lower key removes hosts of 0.4.0 alone', async (t) => {
+void t.test('each side of a partition removes the hosts of the other, which learn that later', async (t) => {
   const fleet = new EphemeralFleet();
-  const [lower, higher] = fleet.permanent(2) as Three;
-  const { token } = higher.invite(EPHEMERAL);
-  const [a, b] = [fleet.vm('a', token, OLDER), fleet.vm('b', token, OLDER)];
-  fleet.partition([lower, a], [higher, b]);
+  const [lowest, second, third] = fleet.permanent(3) as Three;
+  const { token } = lowest.invite(EPHEMERAL);
+  const [near, far] = [fleet.vm('near', token), fleet.vm('far', token)];
+  t.equal(fleet.keeperOf(far).name, lowest.name);
+  fleet.partition([lowest, far], [second, third, near]);
   fleet.sim.run(TIMEOUT_MS + DETECTION_MS);
-  t.same(fleet.removals, [`${lower.name} removes b`]);
-  t.same(fleet.keeperOf(b).pause, { reason: 'no-majority', down: [lower.name], voters: 2 });
+  t.same(fleet.removals.toSorted(), [`${lowest.name} removes near`, `${second.name} removes far`].sort());
+  t.notOk(fleet.findsOwnRemoval(far, token, 2_000));
+
+  fleet.sim.network.heal();
+  for (const host of [near, far]) t.ok(fleet.findsOwnRemoval(host, token, DETECTION_MS));
+  t.ok(fleet.together([lowest, second, third], DETECTION_MS));
 });
 
-for (const [what, capabilities] of [
-  ['current hosts', undefined],
-  ['hosts of 0.4.0', OLDER],
-] as const)
-  void t.test(`a keeper that reaches nobody removes no ${what}, also when it returns`, async (t) => {
-    const fleet = new EphemeralFleet();
-    const [laptop, server] = fleet.permanent(2) as Three;
-    const vm = fleet.vm('w', server.invite(EPHEMERAL).token, capabilities);
-    fleet.partition([laptop], [server, vm]);
-    fleet.sim.run(TIMEOUT_MS + DETECTION_MS);
-    t.match(fleet.keeperOf(laptop).pause, { reason: 'no-contact', down: [server.name] });
-    fleet.sim.network.heal();
-    t.ok(fleet.together([laptop, server, vm], DETECTION_MS));
-    t.same(fleet.removals, []);
-  });
+void t.test('a keeper that reaches nobody removes no host, also when it returns', async (t) => {
+  const fleet = new EphemeralFleet();
+  const [laptop, server] = fleet.permanent(2) as Three;
+  const vm = fleet.vm('w', server.invite(EPHEMERAL).token);
+  fleet.partition([laptop], [server, vm]);
+  fleet.sim.run(TIMEOUT_MS + DETECTION_MS);
+  t.match(fleet.keeperOf(laptop).pause, { reason: 'no-contact', down: [server.name] });
+  fleet.sim.network.heal();
+  t.ok(fleet.together([laptop, server, vm], DETECTION_MS));
+  t.same(fleet.removals, []);
+});
 
 void t.test('absent permanent hosts block no removal', async (t) => {
   const fleet = new EphemeralFleet();
@@ -191,19 +163,19 @@ void t.test('a member that has missed the admission of a host does not make it g
   t.ok(fleet.together([a, b, vm]));
 });
 
-void t.test('only upgraded permanent hosts issue an ephemeral token, and keep its hosts', async (t) => {
+void t.test('only permanent administrators issue an ephemeral token, and keep its hosts', async (t) => {
   const fleet = new EphemeralFleet();
   const [p] = fleet.permanent(1) as [ClosedHost];
-  const [old, node] = [fleet.start('old', 0), fleet.start('node', CAPABILITY.keeper | CAPABILITY.node)];
-  for (const host of [old, node]) fleet.admit(host, p);
+  const node = fleet.start('node', CAPABILITY.node);
+  fleet.admit(node, p);
   const first = p.invite(EPHEMERAL);
   const vm = fleet.vm('w', first.token);
   const other = fleet.start('other');
   fleet.admit(other, p);
-  t.ok(fleet.together([p, old, node, vm, other]));
+  t.ok(fleet.together([p, node, vm, other]));
   const { token, id } = other.invite(EPHEMERAL);
   t.same(invitationOn(other, id)?.issuers, ['other', 'p0']);
-  t.same(invitationOn(p, p.invite({ isReusable: true }).id)?.issuers, ['p0', 'old', 'other']);
+  t.same(invitationOn(p, p.invite({ isReusable: true }).id)?.issuers, ['p0', 'other', 'node']);
   t.throws(() => vm.invite(), { code: 'not-permanent' });
   t.throws(() => node.invite(EPHEMERAL), { code: 'not-permanent' });
   t.throws(() => p.invite({ isEphemeral: true }), { code: 'bad-request' });
@@ -211,12 +183,15 @@ void t.test('only upgraded permanent hosts issue an ephemeral token, and keep it
   fleet.sim.run(2_000);
   other.node.crash();
   t.ok(fleet.vm('second', token).enrolment.isEphemeral, 'another issuer admits it as ephemeral too');
-  old.revoke(p);
-  old.revoke(other);
-  old.revoke(node);
+  node.revoke(p);
+  node.revoke(other);
   fleet.sim.run(DETECTION_MS);
-  t.match(invitationOn(old, first.id), { state: 'cancelled' }, 'the removal of an issuer cancels the token');
-  t.equal(old.enrolment.members().get('w')?.isEphemeral, true, 'a repeated admission changes nothing');
+  t.match(invitationOn(node, first.id), { state: 'cancelled' }, 'the removal of an issuer cancels the token');
+  t.equal(node.enrolment.members().get('w')?.isEphemeral, true, 'a repeated admission changes nothing');
+
+  fleet.vm('worker', node.invite({ networks: 'all' }).token);
+  node.node.crash();
+  fleet.sim.run(DETECTION_MS);
   t.same(fleet.keeperOf(vm).pause, { reason: 'no-keeper' });
 });
 

@@ -20,7 +20,7 @@ import { cheapIdentity, realIdentity } from './cheap-identity.ts';
 import type { Identity } from './cheap-identity.ts';
 import type { ClosedHost } from './closed-host.ts';
 import { playCampaign } from './home-campaign.ts';
-import { Homes, WITHOUT_RELAY, areAlive, counted, openUplinks } from './homes.ts';
+import { Homes, areAlive, counted, openUplinks } from './homes.ts';
 import { undecryptable } from './keyring-layer.ts';
 
 t.setTimeout(1_800_000);
@@ -122,7 +122,7 @@ for (const lost of [0, 1])
 
 void t.test('a server that relays no frames still forwards gossip between homes', async (t) => {
   const homes = new Homes();
-  homes.server('server', { capabilities: WITHOUT_RELAY });
+  homes.server('server', { capabilities: 0 });
   for (const name of ['a', 'b', 'c', 'd']) homes.home(name);
   homes.settle();
   homes.sim.run(30_000);

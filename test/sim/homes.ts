@@ -12,8 +12,7 @@ import type { ClosedHost, ClosedHostOptions } from './closed-host.ts';
 import { GOOD_LINK } from './network.ts';
 import type { SimRouter } from './router.ts';
 
-export const WITHOUT_RELAY = CAPABILITY.uplinks | CAPABILITY.relocation;
-export const WITH_RELAY = WITHOUT_RELAY | CAPABILITY.relay;
+export const WITH_RELAY = CAPABILITY.relay;
 
 export class Homes extends ClosedCluster {
   readonly hosts: ClosedHost[] = [];

@@ -3,7 +3,7 @@
  * forth, and nobody takes it for a failure or for a second host of that name.
  */
 import type { SwimEvent } from '../../proto/swim/interface.ts';
-import { CAPABILITY, decodeMeta } from '../../proto/swim/meta.ts';
+import { decodeMeta } from '../../proto/swim/meta.ts';
 import { relocatedMeta } from '../../proto/swim/relocation.ts';
 import { TABLE } from '../../proto/state/interface.ts';
 import { encodeVtep, vtepKey } from '../../proto/state/values/vtep.ts';
@@ -16,7 +16,6 @@ import type { Simulation } from './simulation.ts';
 import { addHost, agree, layerOf, learn } from './state-layer.ts';
 
 const MAC = 0x02_00_00_00_00_01;
-const CAPABILITIES = CAPABILITY.echo | CAPABILITY.relocation;
 
 /** As the agent does it. */
 function readdress(node: SimNode, ip: string): void {
@@ -37,8 +36,8 @@ function isFollowed(nodes: readonly SimNode[]): boolean {
   );
 }
 
-function cluster(sim: Simulation, count: number, capabilities = CAPABILITIES): SimNode[] {
-  const nodes = Array.from({ length: count }, () => addHost(sim, { capabilities }));
+function cluster(sim: Simulation, count: number): SimNode[] {
+  const nodes = Array.from({ length: count }, () => addHost(sim));
   nodes.forEach((node, i) => learn(node, MAC + i, `10.42.0.${i + 2}`));
   sim.run(30_000);
   return nodes;
@@ -102,8 +101,11 @@ scenario('all hosts change their address at once', [21, 22, 23], (test, sim) => 
   );
 });
 
-scenario('members that check no signatures follow after a leave', [31, 32, 33], (test, sim) => {
-  const nodes = cluster(sim, 5, CAPABILITY.echo);
+scenario('members that do not run overlayd follow after a leave', [31, 32, 33], (test, sim) => {
+  const hosts = cluster(sim, 3);
+  const seeds = [hosts[0]!.addr];
+  const nodes = [...hosts, ...[1, 2].map((n) => sim.addNode({ name: `serf${n}`, ip: `10.0.8.${n}`, seeds }))];
+  sim.run(30_000);
   sim.network.faults = { ...GOOD_LINK, loss: 0.05 };
   const seen = watch(sim, 'dead');
   readdress(nodes[2]!, '10.0.9.3');

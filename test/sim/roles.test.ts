@@ -199,30 +199,14 @@ void t.test('backdated admissions of a demoted host change neither members nor t
   t.same([a.keys[0], a.enrolment.invitedBy(c.keyHex)], [key, []]);
 });
 
-void t.test('the first worker waits for older members, and older hosts cannot join after it', async (t) => {
+void t.test('a member that is down delays neither the first worker nor a demotion', async (t) => {
   const cluster = new ClosedCluster();
   const [a, b, c] = cluster.chain('a', 'b', 'c');
-  const { token } = a.invite({ networks: 'all' });
-  t.notOk(a.saved!.invitations.some(({ secret, record }) => secret && record.startsWith('08')));
-  const runAs = (isOlder: boolean): void => {
-    b.isOlder = isOlder;
-    b.restart();
-    cluster.sim.run(10_000);
-  };
-  runAs(true);
   b.node.crash();
   a.restart();
   cluster.sim.run(30_000);
-  t.throws(() => a.invite({ networks: 'all' }), { code: 'older-members', message: /on b$/ });
-  t.throws(() => demote(a, c), { code: 'older-members' });
-  const w = cluster.add('w');
-  t.equal(cluster.join(w, token), 'unanswered');
-  t.match(w.enrolment.joining?.issuers[0]?.error, /b has not announced/);
-  b.node.start();
-  runAs(false);
-  t.equal(cluster.outcomeOf(w), 'joined');
-  runAs(true);
-  t.equal(demote(a, b).hasChanged, true, 'a missing capability cannot block a later demotion');
+  t.equal(cluster.join(cluster.add('w'), a.invite({ networks: 'all' }).token), 'joined');
+  t.equal(demote(a, c).hasChanged, true);
 });
 
 void t.test('a Node is not demoted, and does not use up the token of a worker', async (t) => {

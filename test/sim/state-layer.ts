@@ -11,7 +11,7 @@ import { State } from '../../proto/state/replica/state.ts';
 import { encodeInterest, interestKey } from '../../proto/state/values/interest.ts';
 import { encodeVtep, vtepKey } from '../../proto/state/values/vtep.ts';
 import type { SwimEvent } from '../../proto/swim/interface.ts';
-import { CAPABILITY, encodeMeta } from '../../proto/swim/meta.ts';
+import { encodeMeta } from '../../proto/swim/meta.ts';
 import { relocationCheck } from '../../proto/swim/relocation.ts';
 import type { RelocationCheck } from '../../proto/swim/relocation.ts';
 import type { Swim } from '../../proto/swim/swim.ts';
@@ -33,8 +33,6 @@ export interface HostOptions extends Partial<StateOptions> {
   readonly listed?: IdentityList;
   readonly name?: string;
   readonly ip?: string;
-  /** Bits of `CAPABILITY`. A host without `relocation` cannot check signed changes of address. */
-  readonly capabilities?: number;
 }
 
 export class StateLayer implements SimLayer {
@@ -122,7 +120,7 @@ export class StateLayer implements SimLayer {
 export function addHost(sim: Simulation, options: HostOptions = {}): SimNode {
   const i = sim.nodes.length + 1;
   const defaults = { ip: `10.0.${i >> 8}.${i & 255}`, name: `n${i}` };
-  const { ip, name: nodeName, identity, listed, capabilities, ...rest } = { ...defaults, ...options };
+  const { ip, name: nodeName, identity, listed, ...rest } = { ...defaults, ...options };
   let before: State | undefined;
   return sim.addNode({
     name: nodeName,
@@ -137,15 +135,13 @@ export function addHost(sim: Simulation, options: HostOptions = {}): SimNode {
         revocations: before?.revocations.saved() ?? [],
       });
       before = layer.state;
-      if (((capabilities ?? 0) & CAPABILITY.relocation) !== 0)
-        layer.isSignedRelocation = relocationCheck(layer.state.identities, fakeVerifier);
+      layer.isSignedRelocation = relocationCheck(layer.state.identities, fakeVerifier);
       return layer;
     },
     meta: encodeMeta({
       stateProtocolMin: 1,
       stateProtocolMax: 1,
       epoch: BigInt(WALL_MS),
-      ...(capabilities !== undefined && { capabilities }),
     }),
   });
 }

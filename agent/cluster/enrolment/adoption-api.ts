@@ -8,9 +8,9 @@ const hostSchema = z.object({
   addr: z.string().optional(),
   fingerprint: z.string().optional(),
   state: z
-    .enum(['ready', 'down', 'outdated', 'foreign', 'unverified', 'closing', 'closed'])
+    .enum(['ready', 'down', 'foreign', 'unverified', 'closing', 'closed'])
     .describe(
-      'Before the adoption: ready, down, outdated (needs an upgrade), foreign (does not run overlayd) or unverified (no accepted key). After its start: closing or closed',
+      'Before the adoption: ready, down, foreign (does not run overlayd) or unverified (no accepted key). After its start: closing or closed',
     ),
 });
 export type AdoptedHost = z.infer<typeof hostSchema>;

@@ -150,9 +150,10 @@ export function refusalText(
       `the version of overlayd on "${host}" is too old: the cluster needs ${detail} or newer`,
       `The token is still valid. Upgrade overlayd on "${host}", and join again.`,
     ],
+    // Until 0.10.0: only an issuer of 0.8.0 sends this refusal.
     'older-members': [
-      `the token admits workers, but ${by} has not announced a version with roles`,
-      `The daemon keeps trying. Start and upgrade that host, or remove it with "overlayd peers rm ${detail || 'HOST'}".`,
+      `the token admits workers, but its issuer does not know the version of ${by}`,
+      `The daemon keeps trying. Start that host, or remove it with "overlayd peers rm ${detail || 'HOST'}".`,
     ],
     'worker-token': [
       'the token admits workers, but a Kubernetes Node must be an administrator',
@@ -185,11 +186,6 @@ const ERRORS: Readonly<Record<EnrolmentError['code'], readonly [code: string, ex
       'OVL_TOKEN_OPEN',
       1,
       `Give the group a token from ${GROUP_INVITE}, and cancel the old one with "overlayd invite rm ID".`,
-    ],
-    'older-members': [
-      'OVL_HOSTS_OUTDATED',
-      1,
-      'Start these hosts with overlayd 0.5.0 or newer, or remove them with "overlayd peers rm HOST".',
     ],
     'name-taken': ['OVL_REVOCATION_REFUSED', 1, 'Rename or remove that member first.'],
     'not-permanent': ['OVL_NOT_PERMANENT', 4, `Run this on a permanent host. ${NO_PERMANENT_HOST}`],

@@ -39,7 +39,7 @@ const fileSchema = z.object({
   base: fingerprint,
   primaryAgeMs: z.number().min(0),
   savedAtMs: z.number(),
-  /** Absent in files of older versions. */
+  /** A stored file may lack it. */
   isRenewalDue: z.boolean().default(false),
 });
 

@@ -15,7 +15,7 @@ import type { DriverParts } from './peer-driver.ts';
 
 /** Firewalls forget a flow without replies after about 30 s. */
 const REPEAT_MS = 10_000;
-/** The most ports of a peer that are used. Hosts of 0.6.0 and earlier announce up to this many. */
+/** The most ports of a peer that are used, whatever it announces. */
 const PORTS_MAX = 48;
 const PRIVILEGED_PORTS = 1_024;
 const BYTE = new Uint8Array(1);

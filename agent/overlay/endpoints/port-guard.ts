@@ -141,9 +141,6 @@ export class PortGuard {
     if (floating.includes(ip)) return undefined;
     const most = dataplane.limits.bindingIps;
     if (endpoint.ips.length + floating.length >= most) return `a container has at most ${most} addresses`;
-    const owner = reconciler.view.ipOwner(network.vni, ip);
-    if (owner?.isFirstRelease === true && owner.mac !== mac && !owner.held)
-      return `a container on ${owner.owner} has it, and that host's version does not report whether Docker assigned it`;
     if (!reconciler.takeIp(network.vni, mac, ip)) return 'another container has it';
     await endpoints.update(endpoint.id, { floating: [...floating, ip] });
     dataplane.announceFrom(port, ip, mac);

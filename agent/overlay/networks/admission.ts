@@ -6,13 +6,7 @@
 import type { NetworkPort, Objection } from '../../../proto/enrolment/interface.ts';
 import { isSameLineage } from '../../../proto/ipam/allocation.ts';
 import type { PoolView } from '../../../proto/ipam/state/view.ts';
-import {
-  NO_SURVEY,
-  decodeSurvey,
-  encodeSurvey,
-  findClashes,
-  madeOf,
-} from '../../../proto/networks/admission.ts';
+import { decodeSurvey, encodeSurvey, findClashes, madeOf } from '../../../proto/networks/admission.ts';
 import type { Clash, Survey, SurveyedPool } from '../../../proto/networks/admission.ts';
 import { lostProtectionText } from '../../../proto/networks/protections.ts';
 import { configuredId, subnetsOf } from '../../../proto/networks/resolve.ts';
@@ -123,12 +117,12 @@ export class NetworkAdmission implements NetworkPort {
     };
   }
 
-  yieldTo(entries: readonly Uint8Array[] | undefined): void {
+  yieldTo(entries: readonly Uint8Array[]): void {
     const { state, definitions, addresses, yieldPorts, yieldRules } = this.#parts;
     // A container may have started since the check.
-    const objection = entries && this.check(entries);
+    const objection = this.check(entries);
     if (objection !== undefined) throw new OverlaydError('OVL_NETWORK_CLASH', objection.what);
-    const survey = entries === undefined ? NO_SURVEY : decodeSurvey(entries);
+    const survey = decodeSurvey(entries);
     const clashes = this.#clashes(survey);
     definitions.yieldTo(survey);
     for (const clash of clashes) this.#notify(clash.own, noticeOf(clash));
@@ -136,8 +130,7 @@ export class NetworkAdmission implements NetworkPort {
     const configured = survey.networks.map(configuredId);
     yieldPorts((network) => shared.has(network) || configured.includes(network));
     yieldRules((name) => survey.networks.some((network) => network.name === name));
-    const pools = entries === undefined ? this.#unsharedPools() : this.#rivalPools(survey);
-    for (const pool of pools) addresses.reset(pool);
+    for (const pool of this.#rivalPools(survey)) addresses.reset(pool);
     for (const pool of this.#freedPools(survey)) addresses.giveUp(pool);
     for (const pool of survey.pools) addresses.expect(pool);
     state.dropUnsent();
@@ -181,9 +174,9 @@ export class NetworkAdmission implements NetworkPort {
    * as a member, so they merge as after a partition, and its containers keep their policy. It gives up only
    * its ranges, and the pools then regain the addresses of its containers.
    */
-  rejoin(entries: readonly Uint8Array[] | undefined): void {
+  rejoin(entries: readonly Uint8Array[]): void {
     const { state, definitions, addresses } = this.#parts;
-    const survey = entries === undefined ? NO_SURVEY : decodeSurvey(entries);
+    const survey = decodeSurvey(entries);
     definitions.noteAdmission(survey);
     for (const pool of new Set([...this.#rivalPools(survey), ...this.#freedPools(survey)]))
       addresses.giveUp(pool);
@@ -245,15 +238,6 @@ export class NetworkAdmission implements NetworkPort {
       const theirs = pools.find((pool) => pool.network === network.id && pool.family === family);
       if (theirs === undefined || view.closed.members === undefined || !view.hasAllocation) return false;
       return !theirs.incarnations.includes(view.incarnation);
-    });
-  }
-
-  /** Without a survey: the unused pools of configured networks that no other host has ever shared. */
-  #unsharedPools(): Pool[] {
-    const { addresses, definitions } = this.#parts;
-    return addresses.pools().filter((pool) => {
-      const isConfigured = definitions.find(pool.network.id)?.createdBy === '';
-      return isConfigured && pool.pool.view.allocation.backupHosts.length === 0 && !this.#isInUse(pool);
     });
   }
 

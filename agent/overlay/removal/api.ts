@@ -15,7 +15,7 @@ const removalSchema = z.object({
         waitsFor: z
           .array(z.string())
           .optional()
-          .describe('The absent or older members that pause the clean-up. It continues by itself later'),
+          .describe('The absent members that pause the clean-up. It continues by itself later'),
       }),
     )
     .describe('The networks in which the host still owns addresses, and the host that has to take them over'),

@@ -19,7 +19,6 @@ const endpointSchema = z.object({
         ip: z.union([z.ipv4(), z.ipv6()]),
         sinceMs: z.number(),
         isAssigned: z.boolean(),
-        isFirstRelease: z.boolean().exactOptional(),
       }),
     )
     .readonly(),

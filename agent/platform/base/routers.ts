@@ -15,8 +15,7 @@ export function shownIp(swim: Pick<SwimNode, 'members'>, ip: string): string {
 }
 
 /** For a host that may be behind a router, and announces its private address. */
-export const ROUTER_OBSTACLE_FIX =
-  'run "overlayd doctor" there, which names the older members to upgrade or the option to change';
+export const ROUTER_OBSTACLE_FIX = 'run "overlayd doctor" there, which names the cause and its fix';
 
 /**
  * The advice for a silent data port across a router. Silence proves no closed port there, because an answer

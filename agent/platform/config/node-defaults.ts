@@ -18,7 +18,7 @@ const KUBERNETES_DEFAULTS: RawConfig = {
 };
 
 /**
- * The gossip address that a host has now, if it is a Node that has moved from this one to the Nodes' port.
+ * The gossip address that a host has now, if it is a Node that has changed from this one to the Nodes' port.
  */
 export function movedAddress({ ip, port }: Address): Address | undefined {
   return port === DEFAULT_GOSSIP_PORT ? { ip, port: NODE_GOSSIP_PORT } : undefined;

@@ -89,7 +89,7 @@ interface Resolved {
   readonly join: readonly Seed[];
   /** The join token among the values of `join`. It is a secret. */
   readonly token: string | undefined;
-  /** This host is a Node without the option `gossip-port`, so its port may change while it runs. */
+  /** This host is a Node without the option `gossip-port`, so it may keep the port of its earlier run. */
   readonly isGossipPortChosen?: boolean;
   /** The value of `encrypted`. If it is not given, a new pod network gets the default of the cluster. */
   readonly isPodNetworkEncrypted?: boolean | undefined;

@@ -1,7 +1,6 @@
 /**
  * The entries `cidr.NAME` of the Secret, with which Nodes claim their podCIDRs (pod-cidr.ts). A claim is a
- * list of CIDRs of both families. It counts only while the Secret lists its host, because a keeper of version
- * 0.3.0 leaves the entry behind.
+ * list of CIDRs of both families. It counts only while the Secret lists its host.
  */
 import type { Block } from '../../../proto/ipam/block.ts';
 import { blockText, intersect, merge, parseBlock, without } from '../../../proto/ipam/block.ts';

@@ -200,7 +200,7 @@ export class PodNetwork {
 
 /**
  * Guesses `clusterCIDR`, which contains the podCIDR and none of the `taken` addresses. Without `taken`, the
- * result contains the guess of every release.
+ * result contains every guess that a stored network may hold.
  */
 function guessClusterCidr(podCidr: string, taken?: readonly string[]): string | undefined {
   const prefix = parseSubnet(podCidr);

@@ -24,7 +24,7 @@ import type { Targets } from '../sending/targets.ts';
  * despite losses.
  */
 const SOON_MS = [80, 180, 320, 500, 740] as const;
-/** The acknowledgements of many peers take longer, and hosts of 0.5.0 send none above 32 peers. */
+/** The acknowledgements of many peers take longer. */
 const SOON_MEDIUM_MS = [400, 740] as const;
 /** Updates of a burst are acknowledged together. */
 const ACK_MS = 10;

@@ -80,7 +80,7 @@ export class ClusterClock {
   isSharedBy(name: string): boolean {
     const ownMs = this.read();
     const apartMs = Math.abs((this.#timeOf(name) ?? ownMs) - ownMs);
-    // A host that has sent no time may be of an earlier version, which does not correct its clock.
+    // Nothing shows that a host corrects its clock before it has sent its time.
     if (!this.#reported.has(name)) return apartMs <= WRONG_MS;
     const times = this.#peerTimes();
     const agreeing = times.filter((timeMs) => Math.abs(timeMs - ownMs) <= WRONG_MS);

@@ -48,7 +48,7 @@ export class RevocationAges {
 
   /**
    * Takes the stamp for a date, unless the age is known. This is for revocations that come without an age:
-   * from an earlier release, or in an open cluster.
+   * in an open cluster, or from a file that does not store it.
    */
   estimate(revocation: Revocation, wallMs: number, takenMs = wallMs): void {
     if (!this.#madeMs.has(revocation))

@@ -9,8 +9,8 @@
  *   varint number of records with further aliases (aliases.ts)
  *   16 bytes: the digest of the container's description
  *
- * A text has a varint length and is UTF-8. The value may end after each line, and the first release writes
- * and reads only the first. Bytes after the last line belong to later versions and are ignored.
+ * A text has a varint length and is UTF-8. The value may end after each line. Bytes after the last line
+ * belong to later versions and are ignored.
  */
 import { bytesToIp, ipToBytes } from '../../address.ts';
 import { ByteReader, ByteWriter, WireError, encodeText, fromHex, toHex } from '../../bytes.ts';
@@ -54,7 +54,7 @@ export interface ServiceRole {
   readonly isRoundRobin: boolean;
   /** A label names its service, which is the first alias. */
   readonly isLabelled: boolean;
-  /** Its services prefer the backends on the client's host. Releases up to 0.7.0 ignore the flag. */
+  /** Its services prefer the backends on the client's host. */
   readonly prefersSameHost?: true;
   /** When the first backend of its services started; 0 if there was no earlier backend. */
   readonly sinceMs: number;
@@ -89,15 +89,12 @@ export interface EndpointValue {
   readonly digest?: string | undefined;
 }
 
-/** The flag of an endpoint that claims a floating address. Earlier releases ignore it. */
+/** The flag of an endpoint that claims a floating address. */
 export const ENDPOINT_FLOATING = 1;
 /** A MAC with more addresses is a scanner or a router, not an endpoint. */
 export const ENDPOINT_IPS_MAX = 16;
 export const ENDPOINT_NAME_MAX_BYTES = 64;
-/**
- * The limit for the endpoint record itself, above which earlier releases reject it. aliases.ts holds the
- * rest.
- */
+/** The limit for the endpoint record itself. aliases.ts holds the rest. */
 export const ENDPOINT_ALIASES_MAX = 32;
 /**
  * The limit for all aliases in the record, each with a length byte. It leaves room for the maximum number of

@@ -8,12 +8,11 @@
  * record has no texts, and its number of endpoints is up to ROUNDING_MAX too low, but never 0.
  *
  * A host that only reads has no endpoint on the network, but routes to it from its own networks. It gets the
- * records, but no broadcasts. It inverts all bits of the id, so earlier releases, which don't know the flag,
- * take it for a member of another network with the same VNI. They then also send it records but no frames.
+ * records, but no broadcasts. Its record has all bits of the id inverted.
  *
- * The id distinguishes two networks that got the same VNI in a split cluster. Without it (earlier versions)
- * the record applies to any network with this VNI. The texts name the first few endpoints, for display. Bytes
- * after them belong to later versions.
+ * The id distinguishes two networks that got the same VNI in a split cluster. Without it, the record
+ * applies to any network with this VNI. The texts name the first few endpoints, for display. Bytes after them
+ * belong to later versions.
  */
 import { ByteReader, ByteWriter, WireError, fromHex, toHex } from '../../bytes.ts';
 import { macKey, macOfKeyHex } from './mac.ts';

@@ -5,7 +5,6 @@
  *   and optionally: generation varint · revision varint · u8 n · n × (label text, value text)
  *
  * Hosts that still know the network delete it. The record is kept as long as a host may have been away.
- * Versions up to 0.3.0 ignore the optional part, and republish the record without it.
  */
 import { ByteReader, ByteWriter } from '../../bytes.ts';
 import { readLabels, writeLabels } from './network.ts';

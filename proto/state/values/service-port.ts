@@ -22,8 +22,8 @@ export interface ServicePortKey {
 export interface ServicePortValue {
   readonly isClosed: boolean;
   /**
-   * The port does not depend on the network's option `mesh`. Hosts up to 0.5.0 neither set nor read this
-   * flag, so a port that `mesh=false` has closed there stays closed after their upgrade.
+   * The port does not depend on the network's option `mesh`. A stored port without this flag stays closed
+   * while `mesh` is false.
    */
   readonly isStandalone?: true;
   readonly atMs: number;
@@ -40,7 +40,7 @@ const ID_BYTES = 16;
 const FLAG_CLOSED = 1;
 const FLAG_STANDALONE = 2;
 const PORT_MAX = 0xffff;
-/** Hosts up to 0.7.0 ignore a record with a longer name. Only an alias can be longer. */
+/** The longest name that a record can hold. Only an alias can be longer. */
 export const SERVICE_NAME_MAX_BYTES = 64;
 const NODE_MAX_BYTES = 255;
 

@@ -1,7 +1,7 @@
 /**
  * Lets a host find out whether hosts that it lists as down left the cluster while it was stopped or cut off.
- * The messages are `D7`, u8 version 1, u8 kind. Earlier versions ignore them. They are not signed, because
- * they only change what is displayed.
+ * The messages are `D7`, u8 version 1, u8 kind. They are not signed, because they only change what is
+ * displayed.
  *
  *     24 LEFT-QUERY   n u8 · n × (name text · epoch u64)    the last runs of these hosts that the sender has
  *                                                           seen

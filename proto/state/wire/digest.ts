@@ -42,7 +42,7 @@ export function encodeAck(hlc: bigint, root: bigint, wallMs?: number): Uint8Arra
 interface Ack {
   readonly hlc: bigint;
   readonly root: bigint;
-  /** The sender's wall clock, ms since 1970. Earlier versions neither send nor read it. */
+  /** The sender's wall clock, ms since 1970. */
   readonly wallMs?: number;
 }
 

@@ -1,7 +1,6 @@
 import t from 'tap';
 import { WireError } from '../../../proto/bytes.ts';
 import {
-  NO_SURVEY,
   admittedNetworks,
   decodeSurvey,
   encodeSurvey,
@@ -36,7 +35,7 @@ const BLUE = made('a', 'blue', 1);
 const REMOVAL = { atMs: 2, name: 'grey', by: 'a' };
 const SURVEY: Survey = {
   networks: [BLUE, OVERLAY],
-  removed: [{ id: 'f'.repeat(32) }, { id: 'e'.repeat(32), record: REMOVAL }],
+  removed: [{ id: 'f'.repeat(32), record: REMOVAL }],
   pools: [
     {
       network: BLUE.made.id,
@@ -79,7 +78,7 @@ void t.test("a newcomer's networks count as the newest, even if its clock is beh
   const saved = admittedNetworks({ made: [old, kept, changed], gone }, SURVEY, 3n);
   test.strictSame(saved, {
     made: [BLUE, made('c', 'red', 2, { hlc: 501n })],
-    gone: [{ id: 'e'.repeat(32), ...REMOVAL }],
+    gone: [{ id: 'f'.repeat(32), ...REMOVAL }],
     setAside: [old],
   });
   const registry = new NetworkRegistry(new NetworkRegistry(saved).saved());
@@ -91,13 +90,15 @@ void t.test("a newcomer's networks count as the newest, even if its clock is beh
 });
 
 void t.test(
-  'the cluster’s networks and options win over a newcomer’s even without a survey',
+  'the cluster’s networks and options win over a newcomer’s also if the survey lacks them',
   async (test) => {
     const own = [
       made('b', 'blue', 3, { hlc: 1n }),
       made('a', 'blue', 1, { revision: 9, labels: { mode: 'own' } }),
     ];
-    const registry = new NetworkRegistry(admittedNetworks({ made: own, gone: [] }, NO_SURVEY, 600n));
+    const registry = new NetworkRegistry(
+      admittedNetworks({ made: own, gone: [] }, { networks: [], removed: [], pools: [] }, 600n),
+    );
     registry.merge(BLUE);
     test.strictSame(
       resolveNetworks({ made: registry.made.values(), configured: [], uses: [] }).networks[0]?.made,

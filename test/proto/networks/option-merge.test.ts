@@ -25,11 +25,13 @@ function network(labels: Labels = {}, revision = 0): MadeNetwork {
 const update = (before: MadeNetwork, option: TimedOption, value: string, atMs: number): MadeNetwork =>
   revised(before, withTime({ ...before.made.labels, [STORED_OPTIONS[option].label]: value }, option, atMs))!;
 
-/** 0.4.0 keeps the higher revision, and then the lower bytes. */
-const mergeWhole = (a: MadeNetwork, b: MadeNetwork): MadeNetwork =>
-  (b.made.revision - a.made.revision || Buffer.compare(encodeNetwork(a), encodeNetwork(b))) > 0 ? b : a;
+void t.test('a tie between two versions with times gives the winner a new revision', async (test) => {
+  const [a, b] = ['a', 'b'].map((team) => update(network({ team }), 'policy', 'deny', 5));
+  for (const { made } of [mergeVersions(a!, b!), mergeVersions(b!, a!)])
+    test.match(made, { revision: a!.made.revision + 1, labels: { team: 'a' } });
+});
 
-void t.test('each option keeps its latest value on all hosts, including one with 0.4.0', async (test) => {
+void t.test('each option keeps its latest value on all hosts', async (test) => {
   const actions = [
     'send',
     'send',
@@ -50,12 +52,12 @@ void t.test('each option keeps its latest value on all hosts, including one with
     let markMs: number | undefined;
     const send = (from: number, to: number): void => {
       const received = decodeNetwork(encodeNetwork(hosts[from]!)) as MadeNetwork;
-      hosts[to] = (to === 3 ? mergeWhole : mergeVersions)(hosts[to]!, received);
+      hosts[to] = mergeVersions(hosts[to]!, received);
     };
     for (const [atMs, { action, from, to }] of steps.entries()) {
       const [option = '', value = ''] = action.split('=');
       const before = hosts[from]!;
-      if (action === 'send' || from === 3) send(from, to);
+      if (action === 'send') send(from, to);
       else if (action === 'mark') {
         const labels = withRulesMark(before.made.labels, { atMs: (markMs = atMs), hasRules: true });
         hosts[from] = mergeVersions(before, { ...before, made: { ...before.made, labels } });
@@ -66,9 +68,9 @@ void t.test('each option keeps its latest value on all hosts, including one with
     }
     for (let i = 0; i < 48; i++) send(i & 3, (i >> 2) & 3);
     return hosts.every(
-      ({ gateway, made: { labels, revision } }, host) =>
+      ({ gateway, made: { labels, revision } }) =>
         [...latest].every(([key, value]) => labels[key] === value) &&
-        (host === 3 || rulesMarkOf(labels)?.atMs === markMs) &&
+        rulesMarkOf(labels)?.atMs === markMs &&
         (labels['overlayd.mesh'] !== 'true' || gateway === '10.9.0.1') &&
         revision === hosts[0]!.made.revision,
     );

@@ -136,7 +136,7 @@ void t.test('a known network is removed whatever the date of its removal', async
   }
 });
 
-void t.test('a removal has the newest known options, also if an older version announces it', async (test) => {
+void t.test('a removal has the newest known options, also if its record lacks them', async (test) => {
   const labels = { 'overlayd.policy': 'deny' };
   const closed = { ...network(1), made: { ...network(1, 2).made, labels: { ...labels, team: 'web' } } };
   const bare = { atMs: NOW, name: 'net1', by: 'a' };
@@ -149,45 +149,42 @@ void t.test('a removal has the newest known options, also if an older version an
     for (const gone of removals) registry.remove(idOf(1), gone, NOW);
     return lastProtections(registry.gone.values(), 'net1').map((each) => each.labels);
   };
-  test.strictSame(after([closed], [bare]), [labels], 'an older version has removed it');
+  test.strictSame(after([closed], [bare]), [labels], 'the record has no options');
   test.strictSame(after([closed], [at(1, 'audit')]), [labels], 'the remover has missed an update');
   test.strictSame(after([], [bare, at(2, 'deny'), bare, at(1, 'audit')]), [labels], 'copies in any order');
   test.strictSame(after([closed], [bare, at(3, 'audit')]), [{ 'overlayd.policy': 'audit' }]);
 });
 
-void t.test(
-  'a removal by an older version gets the fixed protections, and keeps its options',
-  async (test) => {
-    const encrypted = { ...network(1), encrypted: true };
-    const bare = { atMs: NOW, name: 'net1', by: 'a' };
-    const labels = { 'overlayd.policy': 'deny', 'overlayd.guard': 'strict' };
-    const old = { ...bare, protection: { generation: 3, revision: 0, labels } };
-    const registry = new NetworkRegistry({ made: [encrypted], gone: [] });
-    const last = () => lastProtections(registry.gone.values(), 'net1');
-    registry.remove(idOf(1), old, NOW);
-    test.strictSame(last(), [{ ...old.protection, labels: { ...labels, 'overlayd.was': 'encrypted' } }]);
-    test.ok(supersedes(last()[0], old.protection), 'a host of 0.4.0 accepts that version');
-    test.notOk(registry.remove(idOf(1), old, NOW), 'the older version changes nothing');
+void t.test('a removal without the fixed protections gets them, and keeps its options', async (test) => {
+  const encrypted = { ...network(1), encrypted: true };
+  const bare = { atMs: NOW, name: 'net1', by: 'a' };
+  const labels = { 'overlayd.policy': 'deny', 'overlayd.guard': 'strict' };
+  const old = { ...bare, protection: { generation: 3, revision: 0, labels } };
+  const registry = new NetworkRegistry({ made: [encrypted], gone: [] });
+  const last = () => lastProtections(registry.gone.values(), 'net1');
+  registry.remove(idOf(1), old, NOW);
+  test.strictSame(last(), [{ ...old.protection, labels: { ...labels, 'overlayd.was': 'encrypted' } }]);
+  test.ok(supersedes(last()[0], old.protection), 'that version wins');
+  test.notOk(registry.remove(idOf(1), old, NOW), 'the first version changes nothing');
 
-    const confirmed = {
-      ...last()[0]!,
-      labels: { ...last()[0]!.labels, ...confirmationLabels(last()[0]!.labels) },
-    };
-    test.ok(supersedes(confirmed, last()[0]), 'a host of 0.4.0 accepts a confirmation too');
-    registry.remove(idOf(1), { ...bare, protection: confirmed }, NOW);
-    registry.remove(idOf(1), { ...bare, protection: { ...old.protection, revision: 1 } }, NOW);
-    test.strictSame(last(), [{ ...confirmed, revision: 1 }], 'a later revision keeps both labels');
+  const confirmed = {
+    ...last()[0]!,
+    labels: { ...last()[0]!.labels, ...confirmationLabels(last()[0]!.labels) },
+  };
+  test.ok(supersedes(confirmed, last()[0]), 'a confirmation wins too');
+  registry.remove(idOf(1), { ...bare, protection: confirmed }, NOW);
+  registry.remove(idOf(1), { ...bare, protection: { ...old.protection, revision: 1 } }, NOW);
+  test.strictSame(last(), [{ ...confirmed, revision: 1 }], 'a later revision keeps both labels');
 
-    registry.merge({ ...network(2), name: 'net1', encrypted: true });
-    registry.remove(idOf(2), bare, NOW);
-    test.strictSame(
-      expectedProtections(last().map((each) => each.labels)),
-      ['encrypted'],
-      '0.3.0 has removed it',
-    );
-    test.match(last()[0]?.labels, labels, 'that removal displaces no options');
-  },
-);
+  registry.merge({ ...network(2), name: 'net1', encrypted: true });
+  registry.remove(idOf(2), bare, NOW);
+  test.strictSame(
+    expectedProtections(last().map((each) => each.labels)),
+    ['encrypted'],
+    'a removal without any labels',
+  );
+  test.match(last()[0]?.labels, labels, 'that removal displaces no options');
+});
 
 void t.test('the labels of the removals of a name are read once, and not in each step', async (test) => {
   let reads = 0;

@@ -35,17 +35,16 @@ void t.test('the largest definition fits a record and round-trips', async (test)
     test.throws(() => decodeNetwork(bytes.subarray(0, length)), WireError, `cut at ${length}`);
 });
 
-void t.test('earlier versions read a network created at run time like any other', async (test) => {
-  // Earlier versions know one flag, and stop after the name.
+void t.test('a network created at run time starts like a configured one', async (test) => {
   const r = new ByteReader(encodeNetwork(LARGEST));
   const [vni, mtu, flags] = [r.varint(), r.varint(), r.u8()];
   test.same([vni, mtu, flags & 1], [LARGEST.vni, LARGEST.mtu, 1]);
   test.same([r.text(64), r.text(64), r.text(64)], [LARGEST.subnet, LARGEST.gateway, LARGEST.name]);
   const { made: _, ...plain } = LARGEST;
-  test.same(decodeNetwork(encodeNetwork(plain)), plain, 'and theirs have no origin');
+  test.same(decodeNetwork(encodeNetwork(plain)), plain, 'a configured network has no origin');
 });
 
-void t.test('earlier versions ignore the second subnet of a configured network', async (test) => {
+void t.test('the second subnet of a configured network follows its name', async (test) => {
   const { made: _, ...plain } = LARGEST;
   const dual = { ...plain, subnet6: 'fd00::/64', gateway6: '' };
   const bytes = encodeNetwork(dual);
@@ -66,7 +65,7 @@ void t.test('values that exceed the format are refused when writing', async (tes
   test.same(Object.keys(decodeNetwork(encodeNetwork(made({ labels: own }))).made!.labels), ['__proto__']);
 });
 
-void t.test('an interest record round-trips, empty as in earlier versions or with details', async (test) => {
+void t.test('an interest record round-trips, empty or with details', async (test) => {
   test.same([...encodeInterest()], []);
   test.same(decodeInterest(new Uint8Array(0)), { id: undefined, isAttached: false, endpoints: 0, names: [] });
   const value = { id: 'cd'.repeat(16), isAttached: true, endpoints: 2_000, names: ['a', 'b', 'c', 'd'] };
@@ -75,23 +74,19 @@ void t.test('an interest record round-trips, empty as in earlier versions or wit
   test.throws(() => decodeInterest(Uint8Array.of(0, ...new Uint8Array(16), 0, 200)), WireError);
 });
 
-void t.test(
-  'earlier versions take the interest of a host that only reads for that of another network',
-  async (test) => {
-    const id = 'c0'.repeat(16);
-    const value = { id, isAttached: false, isReading: true, endpoints: 0, names: [] };
-    const bytes = encodeInterest(value);
-    test.same(decodeInterest(bytes), value);
-    test.ok(isReaderOnly(bytes));
-    test.notOk(isReaderOnly(encodeInterest({ ...value, isReading: false, isAttached: true, endpoints: 3 })));
-    test.notOk(isReaderOnly(encodeInterest()));
-    // They know the lower two flags, and take the next 16 bytes as they are.
-    const r = new ByteReader(bytes);
-    test.equal(r.u8() & 3, 0);
-    test.equal(toHex(r.take(16)), '3f'.repeat(16));
-    test.same([r.varint(), r.u8(), r.left], [0, 0, 0]);
-  },
-);
+void t.test('the interest of a host that only reads has an inverted id', async (test) => {
+  const id = 'c0'.repeat(16);
+  const value = { id, isAttached: false, isReading: true, endpoints: 0, names: [] };
+  const bytes = encodeInterest(value);
+  test.same(decodeInterest(bytes), value);
+  test.ok(isReaderOnly(bytes));
+  test.notOk(isReaderOnly(encodeInterest({ ...value, isReading: false, isAttached: true, endpoints: 3 })));
+  test.notOk(isReaderOnly(encodeInterest()));
+  const r = new ByteReader(bytes);
+  test.equal(r.u8() & 3, 0);
+  test.equal(toHex(r.take(16)), '3f'.repeat(16));
+  test.same([r.varint(), r.u8(), r.left], [0, 0, 0]);
+});
 
 void t.test('the record of a removed network round-trips, and a truncated one is refused', async (test) => {
   const gone = { atMs: 1_700_000_000_000, name: 'blue', by: 'host-a' };
@@ -101,7 +96,5 @@ void t.test('the record of a removed network round-trips, and a truncated one is
     protection: { generation: 2, revision: 1, labels: { 'overlayd.policy': 'deny' } },
   };
   test.same(decodeGone(encodeGone(closed)), closed);
-  const released = encodeGone(gone);
-  test.same(encodeGone(closed).subarray(0, released.length), released, 'older versions read the same start');
   test.throws(() => decodeGone(Uint8Array.of(1, 9)), WireError);
 });

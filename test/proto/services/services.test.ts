@@ -109,12 +109,6 @@ void t.test('a backend has the health that its host announces, or is gone with i
     0,
     'a container that moved is no service',
   );
-  // Hosts of the first release say no more than this.
-  const first = { mac: 7, name: 'web', ips: ['10.0.0.7'], owner: 'old' };
-  test.strictSame(seen([first, container(1, 'one', { aliases: ['web'] })]).get('web')?.backends, [
-    { container: 'one', host: 'a', state: 'running', addresses: ['10.0.0.1'] },
-    { container: 'web', host: 'old', state: 'running', addresses: ['10.0.0.7'] },
-  ]);
 });
 
 void t.test('virtual IPs are stable across versions and lie in their network’s prefix', async (test) => {

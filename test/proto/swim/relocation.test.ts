@@ -1,5 +1,5 @@
 import t from 'tap';
-import { CAPABILITY, decodeMeta, encodeMeta } from '../../../proto/swim/meta.ts';
+import { decodeMeta, encodeMeta } from '../../../proto/swim/meta.ts';
 import type { OverlaydMeta } from '../../../proto/swim/meta.ts';
 import { relocatedMeta, relocationCheck } from '../../../proto/swim/relocation.ts';
 import { toHex } from '../../../proto/bytes.ts';
@@ -95,9 +95,9 @@ void t.test('a flood of false signatures costs a bounded number of checks', (tes
 });
 
 void t.test('we announce our new address, and refute messages about the old one', (test) => {
-  const member = new Bench({ meta: encodeMeta({ ...META, capabilities: CAPABILITY.relocation }) });
-  member.alive('old', 2);
-  member.alive('new', 3, { meta: encodeMeta({ ...META, capabilities: CAPABILITY.relocation }) });
+  const member = new Bench({ meta: encodeMeta(META) });
+  member.alive('serf', 2);
+  member.alive('overlayd', 3, { meta: encodeMeta(META) });
   member.forget();
   const meta = relocatedMeta(fakeSigner('me'), 'me', decodeMeta(member.swim.self.meta)!, at(8), at(8));
   member.swim.relocate(member.now, at(8), meta);

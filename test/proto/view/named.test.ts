@@ -53,8 +53,6 @@ void t.test('a name resolves only to the addresses that Docker assigned', async 
   const { say, find } = scene();
   say(1, { name: 'db', ips: ['10.0.0.1', '10.0.0.9', 'fe80::1'], claims: [given, seen, given] });
   test.strictSame(find('db'), ['10.0.0.1'], 'no address that it took, none of its link alone');
-  say(1, { name: 'db', ips: ['10.0.0.1', 'fe80::1'] });
-  test.strictSame(find('db'), ['10.0.0.1'], 'the first release does not say which are given');
   say(2, { name: 'db', ips: ['10.0.0.2'], claims: [given] }, true);
   test.strictSame(find('db'), ['10.0.0.1'], 'that of a dead host only if there is no other');
   say(1, undefined);

@@ -15,7 +15,6 @@ class Cluster {
   readonly daemons = new Map<string, OwnCondition>();
   /** The Nodes that the keeper does not reach, and that reach no other. */
   readonly apart = new Set<string>();
-  readonly outdated = new Set<string>();
   readonly writes: string[] = [];
   /** The condition on which a cloud's route controller insists every ten seconds. */
   cloud: { status: string; reason: string } | undefined;
@@ -53,7 +52,7 @@ class Cluster {
       const members = new Map(
         [...this.objects.keys()].map((name) => [
           name,
-          { addr: this.apart.has(name) ? undefined : {}, isOutdated: this.outdated.has(name) } as Member,
+          { addr: this.apart.has(name) ? undefined : {} } as Member,
         ]),
       );
       const nodes = { objects: this.objects, invalid: new Map<string, string>() };
@@ -86,17 +85,20 @@ void tap.test('a condition that the daemon may not clear is an error', async (t)
   t.same(cluster.daemons.get('a')!.findings(), []);
 });
 
-void tap.test('the keeper reports a Node that stays cut off, unless that Node runs 0.3.0', async (t) => {
-  const cluster = new Cluster('abcd');
-  cluster.daemons.delete('d');
-  await cluster.run(1);
-  cluster.apart.add('c').add('d');
-  t.same(await cluster.run(55), []);
-  t.same(await cluster.run(600), ['c OverlaydIsDown']);
-  t.match(cluster.daemons.get('c')!.findings(), [{ severity: 'error' }]);
-  cluster.apart.clear();
-  t.same(await cluster.run(1), ['c OverlaydIsUp']);
-});
+void tap.test(
+  'the keeper reports a Node that stays cut off, unless that Node has never reported',
+  async (t) => {
+    const cluster = new Cluster('abcd');
+    cluster.daemons.delete('d');
+    await cluster.run(1);
+    cluster.apart.add('c').add('d');
+    t.same(await cluster.run(55), []);
+    t.same(await cluster.run(600), ['c OverlaydIsDown']);
+    t.match(cluster.daemons.get('c')!.findings(), [{ severity: 'error' }]);
+    cluster.apart.clear();
+    t.same(await cluster.run(1), ['c OverlaydIsUp']);
+  },
+);
 
 void tap.test('a keeper that is cut off itself keeps no Node from getting pods', async (t) => {
   const [three, two] = [new Cluster('abc'), new Cluster('ab')];
@@ -132,11 +134,8 @@ void tap.test('the keeper repeats a report that another program clears', async (
   const cluster = new Cluster('abcde');
   cluster.cloud = ROUTE_CREATED;
   await cluster.run(20);
-  for (const name of 'de') {
-    cluster.daemons.delete(name);
-    cluster.apart.add(name);
-  }
-  cluster.outdated.add('e');
+  cluster.daemons.delete('d');
+  cluster.apart.add('d');
   await cluster.run(600);
   t.same(await cluster.run(60), ['d OverlaydIsDown', 'd OverlaydIsDown']);
 });
@@ -147,17 +146,6 @@ void tap.test('a daemon that runs has the last word beside a route controller to
   await cluster.run(20);
   cluster.apart.add('b');
   t.same(await cluster.run(600), ['b OverlaydIsDown', 'b OverlaydIsUp']);
-});
-
-void tap.test('the keeper clears its report for a Node that returns with 0.3.0', async (t) => {
-  const cluster = new Cluster('abc');
-  await cluster.run(1);
-  cluster.daemons.delete('c');
-  cluster.apart.add('c');
-  t.same(await cluster.run(100), ['c OverlaydIsDown']);
-  cluster.apart.clear();
-  cluster.outdated.add('c');
-  t.same(await cluster.run(100), ['c OverlaydIsUp']);
 });
 
 void tap.test('a slow watch causes no second write, and is not taken for another program', async (t) => {

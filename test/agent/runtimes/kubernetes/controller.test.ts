@@ -88,7 +88,7 @@ void tap.test(
   },
 );
 
-void tap.test('the keeper has the lowest key, or the lowest name while an older Node is up', async (t) => {
+void tap.test('the keeper has the lowest key, whatever its name', async (t) => {
   const model = await Model.open(t);
   const [a, b] = await model.form('a', 'b');
   const c = model.addNode('c');
@@ -98,8 +98,6 @@ void tap.test('the keeper has the lowest key, or the lowest name while an older 
     return [a, b, c].flatMap(({ isUp, controller }) => (isUp ? controller!.keeperName : []));
   };
   t.same(await keepers(), ['c', 'c', 'c']);
-  b.isOutdated = true;
-  t.same(await keepers(), ['a', 'a', 'a']);
   b.isUp = false;
   t.same(await keepers(), ['c', 'c']);
 });

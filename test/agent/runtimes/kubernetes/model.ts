@@ -39,8 +39,6 @@ export class ModelHost implements ClusterHost {
   readonly addr: Address;
   /** The keys of later hosts are higher, unless a test sets them. */
   key: string;
-  /** Runs release 0.3.0, which elects the keeper by name. */
-  isOutdated = false;
   ledger: Ledger | undefined;
   isUp = true;
   controller: Controller | undefined;
@@ -66,8 +64,7 @@ export class ModelHost implements ClusterHost {
     return new Map(
       Array.from(this.ledger?.keys ?? [], ([name, key]) => {
         const peer = this.#peer(key);
-        const isOutdated = this.isOutdated || peer?.isOutdated === true;
-        return [name, { name, key, keyHex: key, addr: peer?.addr, isOutdated }];
+        return [name, { name, key, keyHex: key, addr: peer?.addr }];
       }),
     );
   }

@@ -174,7 +174,7 @@ void tap.test('a network without a shared part uses ranges, and its Nodes claim 
   t.same(Object.keys(cluster.model.secret()).sort(), ['node.a', 'node.b', 'token']);
 });
 
-void tap.test('a Node leaves its podCIDR alone once an older host has taken the whole subnet', async (t) => {
+void tap.test('a Node leaves its podCIDR alone once another host has taken the whole subnet', async (t) => {
   const [cluster] = await Cluster.open(t, {});
   // The pools of Node a stay open, so it acts like a host that ignores the label.
   cluster.ipam.networks = [PODS];

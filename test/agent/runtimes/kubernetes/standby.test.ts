@@ -45,18 +45,11 @@ void tap.test('a join costs a fixed number of copies of the Secret', async (t) =
 
 void tap.test('a Node watches again when the cluster needs it', async (t) => {
   const model = await Model.open(t);
-  const { z, y, x, w, b } = await form(model, 'zyxwvcb');
+  const { z, y, x, w } = await form(model, 'zyxwvcb');
   model.putNode('b', true, ['10.244.77.0/24']);
   await model.run(5);
   t.equal(model.secret()['cidr.b'], '10.244.77.0/24', 'its podCIDR has changed');
   t.equal(watchers(model), 'zyx');
-
-  const old = model.addNode('u');
-  old.isOutdated = true;
-  await model.run(10);
-  t.match([b!.controller, b!.secret], [{ keeper: { isActing: true } }, { isWatched: true }], 'an older Node');
-  old.isUp = false;
-  await model.run(2);
 
   const entries = model.secret();
   for (const host of [z, y, x]) host!.isUp = false;

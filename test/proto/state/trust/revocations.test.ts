@@ -336,7 +336,7 @@ void t.test(
         .state('b')
         .revocations.list()
         .every(({ stamp }) => stamp < cluster.wallBase + YEAR_MS),
-      'earlier versions accept its stamp',
+      'its stamp does not follow the wrong date',
     );
     test.end();
   },

@@ -1,4 +1,4 @@
-/** The values of records: golden bytes, also of the first release, and round trips. */
+/** The values of records: golden bytes and round trips. */
 import t from 'tap';
 import { WireError, toHex } from '../../../../proto/bytes.ts';
 import { NO_ROLE, decodeEndpoint, encodeEndpoint } from '../../../../proto/state/values/endpoint.ts';
@@ -9,12 +9,12 @@ void t.test(
   'values round-trip, ignore additions of later versions, and refuse malformed input',
   async (test) => {
     const cases: [Uint8Array, (bytes: Uint8Array) => unknown, object][] = [];
-    const released = { mobility: 300, ips: ['10.42.0.2', 'fd00::2'], flags: 1, name: 'web' };
+    const shortest = { mobility: 300, ips: ['10.42.0.2', 'fd00::2'], flags: 1, name: 'web' };
     const claims = [
       { sinceMs: 1_700_000_000_000, isAssigned: true },
       { sinceMs: 0, isAssigned: false },
     ];
-    const nameless = { ...released, claims };
+    const nameless = { ...shortest, claims };
     const endpoint = { ...nameless, aliases: ['shop', 'db'] };
     const network = {
       name: 'blue',
@@ -33,11 +33,11 @@ void t.test(
       test.same(decode(new Uint8Array([...bytes, 7])), value);
       for (let i = 0; i < bytes.length; i++) test.throws(() => decode(bytes.subarray(0, i)), WireError);
     }
-    const first = encodeEndpoint(released);
+    const first = encodeEndpoint(shortest);
     test.equal(toHex(first), 'ac0202040a2a000210fd0000000000000000000000000000020103776562');
-    test.same(decodeEndpoint(first), released, 'as the first release writes it');
+    test.same(decodeEndpoint(first), shortest, 'the value may end after the name');
     const claimed = encodeEndpoint(nameless);
-    test.equal(toHex(claimed), `${toHex(first)}81a0abfef96200`, 'which reads on to there');
+    test.equal(toHex(claimed), `${toHex(first)}81a0abfef96200`, 'the claims follow the name');
     test.same(decodeEndpoint(claimed), nameless);
     const whole = encodeEndpoint(endpoint);
     test.equal(toHex(whole), `${toHex(claimed)}020473686f70026462`);
