@@ -1,10 +1,7 @@
 /** Recorded histories in which a daemon crashes or the power fails. Many random histories have that too. */
-import { readFileSync } from 'node:fs';
-import type { Plugin } from 'esbuild';
 import t from 'tap';
 import { runHistory } from './history.ts';
 import { loadProgram } from './program.ts';
-import { PROMISES } from './promises.ts';
 
 const program = await loadProgram();
 const programOf = () => program;
@@ -61,22 +58,4 @@ await t.test('a crash during a command leaves the old or the new rules', async (
   test.error(failure);
   // The changes of the disk are the sync of a temporary file, its rename, and the sync of the directory.
   test.strictSame(results, ['host:80', 'host:80', 'host:82', 'host:82', 'host:83', 'host:93']);
-});
-
-function mutation(file: RegExp, from: string, to: string): Plugin {
-  return {
-    name: 'mutation',
-    setup(bundler) {
-      bundler.onLoad({ filter: file }, ({ path }) => ({
-        contents: readFileSync(path, 'utf8').replace(from, to),
-        loader: 'ts',
-      }));
-    },
-  };
-}
-
-await t.test('a history fails if the daemon does not sync the rules', async (test) => {
-  const mutant = await loadProgram(undefined, [mutation(/rule-files\.ts$/, "'durable'", "'required'")]);
-  const failure = await runHistory(afterEach('rules a red 80'), { programOf: () => mutant });
-  test.match(failure?.message, PROMISES.durable);
 });

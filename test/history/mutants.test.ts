@@ -1,0 +1,54 @@
+/** The model detects a broken promise: each history passes, and fails after one change of the source. */
+import { readFileSync } from 'node:fs';
+import type { Plugin } from 'esbuild';
+import t from 'tap';
+import { runHistory } from './history.ts';
+import { loadProgram } from './program.ts';
+import { PROMISES } from './promises.ts';
+
+interface Mutant {
+  readonly fault: string;
+  readonly file: RegExp;
+  readonly change: readonly [from: string, to: string];
+  readonly promise: keyof typeof PROMISES;
+  readonly history: string;
+}
+
+const MUTANTS: readonly Mutant[] = [
+  {
+    fault: 'does not sync the rules',
+    file: /rule-files\.ts$/,
+    change: ["'durable'", "'required'"],
+    promise: 'durable',
+    history: 'cluster 1 a b write=200; create a red; wait 12; cut b; blackout 99 rules a red 80',
+  },
+  {
+    fault: 'forgets the networks that an absent host uses',
+    file: /stored-uses\.ts$/,
+    change: ['absent.flatMap((host) => host.uses)', '[]'],
+    promise: 'connected',
+    history: 'cluster 1 a b; create a red; run b red box1; wait 12; cut b; restart a; rm a red',
+  },
+];
+
+function mutation({ file, change: [from, to] }: Mutant): Plugin {
+  return {
+    name: 'mutation',
+    setup(bundler) {
+      bundler.onLoad({ filter: file }, ({ path }) => ({
+        contents: readFileSync(path, 'utf8').replace(from, to),
+        loader: 'ts',
+      }));
+    },
+  };
+}
+
+const program = await loadProgram();
+
+for (const mutant of MUTANTS)
+  await t.test(`a history fails if the daemon ${mutant.fault}`, async (test) => {
+    test.error(await runHistory(mutant.history, { programOf: () => program }));
+    const faulty = await loadProgram(undefined, [mutation(mutant)]);
+    const failure = await runHistory(mutant.history, { programOf: () => faulty });
+    test.match(failure?.message, PROMISES[mutant.promise]);
+  });
