@@ -18,25 +18,26 @@ import { allKnown, testbedFor } from '../netns/cluster.ts';
 import { attach } from '../netns/fast-path-pair.ts';
 import { netnsTest } from '../netns/guard.ts';
 import { WAIT_MS, apiOf, clusterOf, invite, startAlone } from '../netns/tokens.ts';
-import { withSoak } from '../soak.ts';
-import { REFUSED_FILE, fieldsOf, restoreState, shiftedClock, shows, showsFields } from './restored.ts';
-import { isSince, sample, samplePath } from './samples.ts';
+import { IS_SOAK } from '../soak.ts';
+import { checkOpened, fieldsOf, restoreState, shiftedClock, shows, showsFields } from './restored.ts';
+import { PREVIOUS, RELEASES, isSince, sample, samplePath } from './samples.ts';
 import type { Release } from './samples.ts';
 
 tap.setTimeout(600_000);
 
-const AFTER_THE_CRASH = withSoak(
-  [
-    ['23de7d0', '2026-12-26T16:20:10Z'],
-    ['ee1ccfb', '2027-01-02T15:34:30Z'],
-    ['176d79d', '2027-01-04T18:51:55Z'],
-  ],
-  [
-    ['762d6c3', '2026-12-27T11:58:05Z'],
-    ['a1cfed7', '2026-12-29T19:55:45Z'],
-    ['71c9094', '2026-12-31T12:27:15Z'],
-  ],
-);
+/** The releases since 0.2.0, which brought closed clusters. */
+type ClosedRelease = Exclude<Release, 'b89a200' | '44cb0b2'>;
+
+/** A minute after each crash. */
+const RESTARTED: Readonly<Record<ClosedRelease, string>> = {
+  '23de7d0': '2026-12-26T16:20:10Z',
+  '762d6c3': '2026-12-27T11:58:05Z',
+  a1cfed7: '2026-12-29T19:55:45Z',
+  '71c9094': '2026-12-31T12:27:15Z',
+  ee1ccfb: '2027-01-02T15:34:30Z',
+  '176d79d': '2027-01-04T18:51:55Z',
+  b778975: '2027-01-08T19:14:30Z',
+};
 /** The settings of both namespaces in the releases that have network policy. */
 const RULES = ['--service', 'app', '--allow', 'app:80,outside:80'];
 /** The namespaces are attached again without their ports, and only the run that joined reports its issuer. */
@@ -83,7 +84,7 @@ async function checkMember(t: Test, release: Release, daemon: Daemon): Promise<v
   const expected = { cluster: { ...cluster, joinedThrough: undefined }, identity };
   await shows(t, `${daemon.host.name}: membership`, () => daemon.status(), expected);
   await showsPrinted(t, release, daemon, 'identities', () => apiOf(daemon).ask(identityApi.list));
-  t.notMatch(daemon.log(), REFUSED_FILE, 'no file was refused');
+  await checkOpened(t, daemon);
 }
 
 /** Checks the flow log, the rules in force, and since 0.4.0 the stored rules and pools without leases. */
@@ -112,10 +113,20 @@ async function checkOptions(t: Test, release: Release, daemon: Daemon): Promise<
   await shows(t, `${daemon.host.name}: services and their ports`, services, expected);
 }
 
+/** Since 0.8.0, the sample has its `export`, with a network that has `host-source` and no container. */
+async function checkClusterFile(t: Test, release: Release, daemon: Daemon): Promise<void> {
+  const exported = sample(release, 'closed/cluster.yaml');
+  t.match(await daemon.client('apply', samplePath(release, 'closed/cluster.yaml'), '--prune'), {
+    status: 0,
+    stdout: 'The cluster matches the file.',
+  });
+  t.equal((await daemon.client('export')).stdout, exported, 'the cluster has all that the file describes');
+}
+
 /** The values of these listings change with a restart. */
-async function checkFields(t: Test, release: Release, daemon: Daemon): Promise<void> {
+async function checkFields(t: Test, daemon: Daemon): Promise<void> {
   for (const command of ['status', 'peers', 'containers', 'services']) {
-    const fields = fieldsOf(printed(release, command, daemon));
+    const fields = fieldsOf(printed(PREVIOUS, command, daemon));
     const expected = fields.filter((field) => !LOST_AT_RESTART.test(field));
     await showsFields(t, `${command} on ${daemon.host.name}`, () => daemon.json(command), expected);
   }
@@ -150,7 +161,7 @@ async function checkWorkers(
       { entries: [{}, { allowOut: ['dns:git.example.com:443'] }] },
       'it has the stored rule with a DNS name',
     );
-    t.notMatch(worker.log(), REFUSED_FILE, 'no file was refused');
+    await checkOpened(t, worker);
   }
   await t.resolves(attach(workers[0]!, 'teal', 'job4'), 'the worker can use its network');
   await t.rejects(attach(workers[1]!, 'teal', 'job5'), /may not use network "teal"/);
@@ -189,9 +200,9 @@ async function afterTheCrash(t: Test, release: Release, date: string): Promise<v
     const withoutMacs = async (): Promise<object> =>
       (await api.ask(networksApi.list)).map((network) => ({ ...network, macs: 0 }));
     await shows(t, `${daemon.host.name}: networks`, withoutMacs, networks);
-    if (!isSince(release, 'ee1ccfb')) continue;
-    await checkOptions(t, release, daemon);
-    await checkFields(t, release, daemon);
+    if (isSince(release, 'ee1ccfb')) await checkOptions(t, release, daemon);
+    if (isSince(release, 'b778975')) await checkClusterFile(t, release, daemon);
+    if (release === PREVIOUS) await checkFields(t, daemon);
   }
 
   if (workers.length > 0) await checkWorkers(t, release, first, workers);
@@ -216,11 +227,15 @@ async function afterTheExpiry(t: Test, release: Release): Promise<void> {
   }
 }
 
-for (const [release, date] of AFTER_THE_CRASH)
+const CLOSED = RELEASES.filter((release): release is ClosedRelease => release in RESTARTED);
+/** The soak suite has all samples. */
+const gating = (...releases: ClosedRelease[]): readonly ClosedRelease[] => (IS_SOAK ? CLOSED : releases);
+
+for (const release of gating('23de7d0', 'ee1ccfb', PREVIOUS))
   netnsTest(`the closed cluster of ${release}`, ['iptables', 'ping', 'sysctl'], (t) =>
-    afterTheCrash(t, release, date),
+    afterTheCrash(t, release, RESTARTED[release]),
   );
-for (const release of withSoak(['23de7d0'], ['762d6c3', 'a1cfed7', '71c9094', 'ee1ccfb', '176d79d']))
+for (const release of gating('23de7d0'))
   netnsTest(`the closed cluster of ${release} after its invitation has expired`, ['sysctl'], (t) =>
     afterTheExpiry(t, release),
   );

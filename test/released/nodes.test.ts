@@ -5,7 +5,7 @@ import { apiOf } from '../netns/closed-hosts.ts';
 import { netnsTest } from '../netns/guard.ts';
 import { KubernetesNodes, reaches } from '../netns/kubernetes-nodes.ts';
 import { withSoak } from '../soak.ts';
-import { REFUSED_FILE, restoreState, shiftedClock, shows } from './restored.ts';
+import { checkOpened, restoreState, shiftedClock, shows } from './restored.ts';
 import { sample, samplePath } from './samples.ts';
 
 const AFTER_THE_CRASH = withSoak(
@@ -49,7 +49,7 @@ for (const [release, date] of AFTER_THE_CRASH)
         const { name } = daemon.host;
         const networks = async (): Promise<object> => withoutMacs(await apiOf(daemon).ask(networksApi.list));
         await shows(t, `${name}: networks`, networks, withoutMacs(printed(`networks-${name}`) as object[]));
-        t.notMatch(daemon.log(), REFUSED_FILE, 'no file was refused');
+        await checkOpened(t, daemon);
       }
       // The keeper may renew the token, so that it names more issuers.
       t.same(

@@ -6,8 +6,12 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { isDeepStrictEqual } from 'node:util';
 import type { Test } from 'tap';
-import type { Host } from '../../agent/demo/hosts.ts';
+import type { Daemon, Host } from '../../agent/demo/hosts.ts';
 import { runNow, until } from '../../agent/demo/process.ts';
+import { STATE_FORMAT, readFormat } from '../../agent/platform/store/format-file.ts';
+import { migrateState } from '../../agent/platform/store/migrations/migrate.ts';
+import { diskCalls } from '../agent/platform/store/disk-calls.ts';
+import { recordingLog } from '../agent/recording-log.ts';
 
 /** The lines that a daemon logs when it cannot use a file of its state directory. */
 export const REFUSED_FILE = /"level":"(error|fatal)"|"level":"warn".*\/state\//;
@@ -18,6 +22,14 @@ export function restoreState(host: Host, archive: string): void {
   runNow(['tar', '-xzf', archive, '-C', state]);
   // Docker turns this on.
   runNow(host.inside(['sysctl', '-qw', 'net.ipv4.ip_forward=1']));
+}
+
+/** Checks that the daemon has used every file, and has left nothing for the next start to migrate. */
+export async function checkOpened(t: Test, daemon: Daemon): Promise<void> {
+  const state = join(daemon.host.scratch, 'state');
+  t.notMatch(daemon.log(), REFUSED_FILE, 'no file was refused');
+  t.equal(readFormat(state), STATE_FORMAT);
+  t.strictSame(await diskCalls(() => migrateState(state, recordingLog().log)), [], 'no migration runs again');
 }
 
 /**

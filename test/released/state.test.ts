@@ -14,8 +14,8 @@ import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import type { FdbEntry } from '../../agent/overlay/networks/schemas.ts';
 import { allKnown, testbedFor } from '../netns/cluster.ts';
 import { netnsTest } from '../netns/guard.ts';
-import { REFUSED_FILE, fieldsOf, restoreState, shiftedClock, shows, showsFields } from './restored.ts';
-import { RELEASES, isSince, sample, samplePath } from './samples.ts';
+import { checkOpened, fieldsOf, restoreState, shiftedClock, shows, showsFields } from './restored.ts';
+import { PREVIOUS, RELEASES, sample, samplePath } from './samples.ts';
 import type { Release } from './samples.ts';
 
 const NETWORK = 'name=overlay,vni=4096,subnet=10.42.0.0/16,tap=tap0';
@@ -87,13 +87,13 @@ async function checkHost(t: Test, release: Release, daemon: Daemon): Promise<voi
     };
     await shows(t, 'mesh ports', forwarded, ports);
   }
-  if (isSince(release, 'ee1ccfb')) await checkFields(t, release, daemon);
-  t.notMatch(daemon.log(), REFUSED_FILE, 'no file was refused');
+  if (release === PREVIOUS) await checkFields(t, daemon);
+  await checkOpened(t, daemon);
 }
 
-async function checkFields(t: Test, release: Release, daemon: Daemon): Promise<void> {
+async function checkFields(t: Test, daemon: Daemon): Promise<void> {
   for (const [file, command] of Object.entries(CHANGING_SAMPLES)) {
-    const fields = fieldsOf(JSON.parse(sample(release, `${file}-${daemon.host.name}.json`)));
+    const fields = fieldsOf(JSON.parse(sample(PREVIOUS, `${file}-${daemon.host.name}.json`)));
     // The daemons of this test have no driver for Docker.
     const expected = fields.filter((field) => !field.startsWith('.docker.'));
     await showsFields(t, command, () => daemon.json(...command.split(' ')), expected);
