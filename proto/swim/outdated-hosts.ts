@@ -1,6 +1,6 @@
 /**
- * Hosts whose version of overlayd is too old for this one. Such a host knows nothing of the rule, so the newer
- * host does all of the refusing:
+ * Hosts whose version of overlayd is too old for this one. Such a host knows nothing of the rule, so the
+ * newer host does all of the refusing:
  *
  * 1. It answers the host's push/pull with an error that names the upgrade. Every release prints that text.
  * 2. It ignores the host's `alive` messages and entries, which other members pass on.
@@ -59,8 +59,8 @@ export class OutdatedHosts {
   }
 
   /**
-   * The sender of a push/pull, if it is too old. overlayd lists itself first. memberlist does not, so the first
-   * entry counts only if the list cannot have come from a member without overlayd.
+   * The sender of a push/pull, if it is too old. overlayd lists itself first. memberlist does not, so the
+   * first entry counts only if the list cannot have come from a member without overlayd.
    */
   senderOf(from: Address, nodes: readonly PushPullNode[]): OutdatedHost | undefined {
     const [first] = nodes;
@@ -104,8 +104,8 @@ export class OutdatedHosts {
   }
 
   /**
-   * Whether to drop this message. A refused host gets no acks, and so reports false deaths. Its suspicions are
-   * accepted: members of the previous release pass on the deaths that follow, unless the suspect has refuted.
+   * Whether to drop this message. A refused host gets no acks, and so reports false deaths. Its suspicions
+   * are accepted, so that the suspect refutes before a member of the previous release passes on the death.
    */
   refuses(now: number, message: Message, from: Address): boolean {
     if (this.#seen.size === 0) return false;

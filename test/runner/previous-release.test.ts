@@ -21,11 +21,14 @@ function dueMarkers(file: string, text: string, version: string): string[] {
   });
 }
 
-/** The minor release before `version`. Patch releases do not count, because they change no protocol. */
+/**
+ * The minor release before `version`. Patch releases do not count, because they change no protocol. Only the
+ * changelog knows the predecessor of a new major version.
+ */
 function predecessorOf(version: string, changelog: string): string | undefined {
-  const first = version.replace(/^(\d+\.\d+).*/, '$1.0');
-  const releases = Array.from(changelog.matchAll(/^## (\d+\.\d+\.0)\b/gm), ([, each]) => each!);
-  return releases.find((each) => isOlderRelease(each, first));
+  const [major = 0, minor = 0] = version.split('.').map(Number);
+  if (minor > 0) return `${major}.${minor - 1}.0`;
+  return new RegExp(`^## (${major - 1}\\.\\d+\\.0)\\b`, 'm').exec(changelog)?.[1];
 }
 
 void t.test('no code is left whose "Until" comment names this version or an earlier one', async (t) => {
@@ -53,7 +56,7 @@ void t.test('a marker is due from its version on, and is reported with its place
 
 void t.test('PREVIOUS_RELEASE is the release before this version', async (t) => {
   t.equal(PREVIOUS_RELEASE, predecessorOf(VERSION, read('CHANGELOG.md')), 'set it in proto/versions.ts');
-  const changelog = '## 0.10.0 (unreleased)\n## 0.9.1 (2027-02-02)\n## 0.9.0 (2027-02-01)\n## 0.8.0\n';
+  const changelog = '## 1.0.0\n## 0.10.1 (2027-02-02)\n## 0.10.0 (2027-02-01)\n## 0.9.0\n';
   t.strictSame(
     ['0.9.0', '0.9.1', '0.10.0', '1.0.0-rc.1'].map((version) => predecessorOf(version, changelog)),
     ['0.8.0', '0.8.0', '0.9.0', '0.10.0'],
