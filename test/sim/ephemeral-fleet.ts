@@ -6,7 +6,7 @@ import { OwnRemoval } from '../../agent/overlay/removal/own-removal.ts';
 import { recordingLog } from '../agent/recording-log.ts';
 import { cheapIdentity } from './cheap-identity.ts';
 import { ClosedCluster } from './closed-cluster.ts';
-import type { ClosedHost } from './closed-host.ts';
+import type { ClosedHost, ClosedHostOptions } from './closed-host.ts';
 
 export const TIMEOUT_MS = 300_000;
 
@@ -14,15 +14,22 @@ export class EphemeralFleet extends ClosedCluster {
   /** Each removal, as "KEEPER removes HOST". */
   readonly removals: string[] = [];
   readonly #keepers = new Map<ClosedHost, EphemeralKeeper>();
+  readonly #options: Partial<ClosedHostOptions>;
 
-  constructor() {
+  /** `options` apply to every host. */
+  constructor(options: Partial<ClosedHostOptions> = {}) {
     super();
+    this.#options = options;
     this.#step();
   }
 
   /** A new machine with a new key, which is not a member yet. */
   start(name: string, capabilities = 0): ClosedHost {
-    const host = this.add(name, { identity: cheapIdentity(`${name} ${this.#keepers.size}`), capabilities });
+    const host = this.add(name, {
+      ...this.#options,
+      identity: cheapIdentity(`${name} ${this.#keepers.size}`),
+      capabilities,
+    });
     const remove = (other: string): void => this.#hostOf(host).remove(other);
     const members: KeeperHost['members'] = () => this.#hostOf(host).members();
     this.#keepers.set(
@@ -34,6 +41,7 @@ export class EphemeralFleet extends ClosedCluster {
           remove,
           isNameWanted: (now, key) => host.enrolment.isNameWanted(now, key),
           confirmSilence: (now, member) => host.enrolment.confirmSilence(now, member),
+          outdatedHosts: (now) => host.node.swim.outdatedHosts(now),
         },
         () => TIMEOUT_MS,
         recordingLog().log,

@@ -3,6 +3,7 @@ import t from 'tap';
 import { encodeMeta } from '../../proto/swim/meta.ts';
 import { ClosedCluster } from './closed-cluster.ts';
 import type { ClosedHost } from './closed-host.ts';
+import { EphemeralFleet, TIMEOUT_MS } from './ephemeral-fleet.ts';
 import { Homes } from './homes.ts';
 import { scenario } from './scenario.ts';
 import type { SimNode } from './sim-node.ts';
@@ -101,6 +102,21 @@ void t.test('an old newcomer is refused before it uses up the token', async (t) 
   t.match(issuer.enrolment.invitations(), [{ state: 'open' }]);
   upgrade(newcomer);
   t.equal(cluster.join(newcomer, token), 'joined');
+});
+
+void t.test('a refused ephemeral host is removed only when it is gone', async (t) => {
+  const fleet = new EphemeralFleet(CURRENT);
+  const [keeper] = fleet.permanent(1);
+  const old = fleet.vm('old', keeper!.invite({ isReusable: true, isEphemeral: true, ttlMs: Infinity }).token);
+  old.version = '0.7.0';
+  old.restart();
+  fleet.sim.run(3 * TIMEOUT_MS);
+  t.equal(refusedBy(fleet.sim, keeper!.node), 'old');
+  old.node.crash();
+  fleet.sim.run(TIMEOUT_MS);
+  t.strictSame(fleet.removals, [], 'it gets the whole time to return with a newer version');
+  fleet.sim.run(2 * MINUTE_MS);
+  t.strictSame(fleet.removals, ['p0 removes old']);
 });
 
 for (const place of ['server', 'home'] as const)
