@@ -1,6 +1,6 @@
 /**
  * The routes with which `overlayd apply` reads the definitions of networks and tries its changes. A preview
- * has its own path, because an older daemon would ignore a parameter for a dry run, and make the change.
+ * has its own path, so that a misspelt parameter cannot turn it into the change.
  */
 import { z } from 'zod';
 import { defineRoute, named } from '../platform/api/route.ts';

@@ -14,7 +14,7 @@ export function strandedWarnings(name: string, { ports, stopped, unknownHosts }:
 
   if (unknownHosts.length > 0) {
     warnings.push(
-      `it is unknown whether stopped containers on ${listedHosts(unknownHosts)} need network "${name}". A host cannot tell while it or its container runtime is down, or if it runs 0.4.0 or earlier. Check there with "docker ps -a --filter network=${name}".`,
+      `it is unknown whether stopped containers on ${listedHosts(unknownHosts)} need network "${name}". A host cannot tell while it or its container runtime is down. Check there with "docker ps -a --filter network=${name}".`,
     );
   }
 

@@ -56,8 +56,8 @@ async function pathOf({ client, server }: Pair): Promise<string> {
   if (client.network.isEncrypted) return 'through the daemons, with AES-256-GCM';
 
   const { fastPath } = await client.daemon.status();
-  if (fastPath?.mode !== 'on') {
-    const reason = isInUserNamespace() ? "needs the machine's root" : `is not on: ${fastPath?.reason}`;
+  if (fastPath.mode !== 'on') {
+    const reason = isInUserNamespace() ? "needs the machine's root" : `is not on: ${fastPath.reason}`;
     return `through the daemons, because the kernel fast path ${reason}`;
   }
 

@@ -222,11 +222,6 @@ export const REASON_POLICY_OUT: u32 = 56;
  */
 export const REASON_POLICY_PENDING: u32 = 57;
 /**
- * The connection comes from a host whose release enforces no policy, and the network's mode is `deny`.
- * Upgrade that host.
- */
-export const REASON_POLICY_OLD_HOST: u32 = 58;
-/**
  * A packet from this host or from outside has the source address of a container on a network that enforces
  * policy.
  */

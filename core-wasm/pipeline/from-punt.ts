@@ -7,8 +7,8 @@
  * The frames are checked and counted like the datagrams of from-tunnel.ts, and are never encrypted. There are
  * three differences:
  *
- * - The sender must have announced the port. A host of an earlier release lets its containers send to the
- *   port with its address.
+ * - The sender must have announced the port. Any other machine may let its containers send to the port with
+ *   its address.
  * - The virtio header describes the frame's offloads, so nothing has to be inferred or coalesced.
  * - The kernel has already copied congestion marks to the inner packet.
  */

@@ -3,8 +3,8 @@
  *
  * A new connection is on probation, and a full table gives it up before a connection that has passed
  * (connection-eviction.ts). TCP passes when its handshake is complete. Another protocol passes when it
- * continues for two seconds after its first reply. The bits mark the probation and not its end, so the rows
- * of a release without them have passed. Each protocol uses bits that have no other meaning for it.
+ * continues for two seconds after its first reply. The bits mark the probation and not its end. Each protocol
+ * uses bits that have no other meaning for it.
  */
 import { PROTOCOL_TCP } from '../formats/tcp';
 

@@ -11,8 +11,8 @@
  * A set counts only when all parts with its hash have arrived, from whichever hosts. So no host applies half
  * a change, or a mixture of two. Bytes after the end of a set belong to later versions.
  *
- * Only a set with the entry `*` begins with ff 7f. A host of 0.5.0 would ignore that entry and leave the
- * containers open. It reads the prefix as an excessive length, so it lacks the set and keeps them closed.
+ * Only a set with the entry `*` begins with ff 7f. The prefix is part of the hashed bytes, and no text has a
+ * length that begins like it.
  */
 import { ByteReader, ByteWriter, WireError, encodeText, toHex } from '../bytes.ts';
 import { Hash64 } from '../state/records/hash.ts';

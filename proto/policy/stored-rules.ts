@@ -62,7 +62,6 @@ export function ownNames(names: PolicyNames, groups: readonly string[] = []): st
 export class StoredRules {
   /** The entries that do not parse, by name. */
   readonly errors = new Map<string, PolicyError>();
-  readonly hasDnsRules: boolean;
   readonly hasEntryForAll: boolean;
   readonly #entries = new Map<string, ParsedPolicy>();
 
@@ -73,9 +72,6 @@ export class StoredRules {
       if (error !== undefined) this.errors.set(entry.name, error);
     }
     this.hasEntryForAll = this.#entries.has(EVERY_CONTAINER);
-    this.hasDnsRules = [...this.#entries.values()].some(({ allowOut }) =>
-      allowOut?.some(({ peer }) => peer.kind === 'dns'),
-    );
   }
 
   /** The rules of one entry. */

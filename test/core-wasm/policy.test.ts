@@ -16,6 +16,7 @@ import {
 import type { PolicyRule, PortPolicy } from '../../proto/policy/rows.ts';
 import {
   HOST_VIP,
+  OTHER_HOST,
   PORT,
   REMOTES,
   RST,
@@ -472,15 +473,15 @@ for (const { version, own, next, gateway, outside, host, tooBig, echo } of FAMIL
       sub.equal(core.outcome(core.hostPort, syn({ ...fromHost, source })), 'port 1');
   });
 
-  test('a host that enforces no policy opens no connection, but may reply', (sub, core) => {
-    core.setPort(1, { ingress: EVERYONE, egress: 'open', refusesOldHosts: true });
+  test('a static peer opens no connection, but may reply', (sub, core) => {
+    core.setPort(1, { ingress: EVERYONE, egress: 'open', refusesStaticPeers: true });
     sub.equal(core.outcome('peer', syn(inbound)), 'port 1');
-    core.setOldHosts([PEER]);
-    sub.equal(core.outcome('peer', data(inbound)), 'policy-old-host');
-    sub.equal(core.outcome('tunnel', syn({ ...inbound, sourcePort: 1 })), 'policy-old-host');
+    core.h.peer(PEER, OTHER_HOST, 1472, core.h.flags('PEER_LEARN'));
+    sub.equal(core.outcome('peer', data(inbound)), 'policy-in');
+    sub.equal(core.outcome('tunnel', syn({ ...inbound, sourcePort: 1 })), 'policy-in');
     sub.equal(core.outcome(1, udpFrame(reversed(inbound))), 'peer');
     sub.equal(core.outcome('peer', udpFrame(inbound)), 'port 1');
-    core.setOldHosts([]);
+    core.h.peer(PEER, OTHER_HOST, 1472);
     sub.equal(core.outcome('peer', data(inbound)), 'port 1');
   });
 

@@ -234,7 +234,7 @@ void t.test(
   },
 );
 
-void t.test('the rows of long connections have the state that earlier releases gave them', async (sub) => {
+void t.test('the rows of long connections have no bits of probation', async (sub) => {
   const bed = new Bed(PATHS['a return path'], true);
   const { h } = bed.core;
   bed.run(CONNECT, [10_000, 9000]);

@@ -89,6 +89,37 @@ await t.test('an update names a host that is cut off, and a replaced list is rep
   test.has(await update(a, { egressVia: 'internet@b' }), { changed: false });
 });
 
+await t.test('a successor that gets the list only after a partition is reported', async (test) => {
+  const { operator, a, b, c, create, update, recreate, heal, typeFix } = await threeHosts(test);
+  await create(a);
+  operator.cut(c);
+  await update(a, { egressVia: 'internet@b' });
+  await recreate(c);
+  await heal();
+  test.strictSame([a, b, c].map(listOn), Array(3).fill('internet@b'));
+
+  const late = /(\w): network "red" got egress-via=internet@b .* only after its creation/;
+  const reporter = [a, b, c].find(({ nodeName }) => nodeName === late.exec(operator.log)?.[1])!;
+  test.match(await operator.doctor(reporter), /warn: .* only after/);
+  await typeFix(reporter);
+  test.notMatch(await operator.doctor(reporter), /only after/);
+});
+
+await t.test('a successor from a partition on which the list cannot work is reported', async (test) => {
+  const { operator, a, b, c, create, update, recreate, heal, typeFix } = await threeHosts(test);
+  const lost = /warn: network "red" lacks the option egress-via, but a removed .* had egress-via=internet@b/;
+  await create(a);
+  operator.cut(c);
+  await update(a, { egressVia: 'internet@b' });
+  await recreate(c, { internal: true });
+  await heal();
+  test.strictSame([a, b, c].map(listOn), Array(3).fill('none'));
+
+  test.match(await operator.doctor(b), lost);
+  await typeFix(a);
+  test.notMatch(await operator.doctor(b), lost);
+});
+
 await t.test('two networks with one name and different lists both keep their egress host', async (test) => {
   const { operator, a, b, c, create, update, heal } = await threeHosts(test);
   const trackedOn = ({ daemon }: typeof a) =>

@@ -275,7 +275,7 @@ class Run {
    */
   async #rejoinStrayWorkers(): Promise<void> {
     const { world } = this;
-    const workers = world.hosts.filter(({ daemon }) => daemon?.networks.open.definitions.role?.isWorker);
+    const workers = world.hosts.filter(({ daemon }) => daemon?.networks.open.definitions.role.isWorker);
     const admins = world.hosts.filter((host) => !workers.includes(host));
     const amongAdmins = await this.#promises.disagreement(admins);
     if (amongAdmins !== undefined) throw new Broken('agreed', amongAdmins);

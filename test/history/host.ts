@@ -4,6 +4,7 @@ import { join } from 'node:path';
 import type { RuleCommands } from '../../agent/commands/rule-commands.ts';
 import type { RouteSpec } from '../../agent/platform/api/route.ts';
 import type { Log } from '../../agent/platform/base/log.ts';
+import type { OverlayLayer } from '../../agent/run/layers/overlay.ts';
 import type { RuntimesLayer } from '../../agent/run/layers/runtimes.ts';
 import { machine as underlay } from '../agent/platform/config/machine.ts';
 import type { Line } from '../agent/recording-log.ts';
@@ -165,10 +166,11 @@ export class Host {
       kernelTunnel: inert,
     };
     const recovered = await program.recoverRuntimes(datapath);
-    const overlay = await program.openOverlay(await program.openCluster(datapath, credentials), recovered, {
-      copiesMeshRules: false,
-      path: '',
-    });
+    const cluster = await program.openCluster(datapath, credentials);
+    // Until 0.10.0: the source of 0.8.0, which some histories run, needs a third argument.
+    const openOverlay: (...args: [...Parameters<Program['openOverlay']>, object]) => Promise<OverlayLayer> =
+      program.openOverlay;
+    const overlay = await openOverlay(cluster, recovered, { copiesMeshRules: false });
     const layers = await program.openRuntimes(overlay, recovered, undefined);
     const { ruleCommands } = program.openCommands({
       ...layers,

@@ -2,8 +2,7 @@
 export { RestartRequest } from '../../agent/cluster/enrolment/forget.ts';
 export { openTapMtus } from '../../agent/cluster/peers/tap-mtus.ts';
 export { OverlaydError } from '../../agent/platform/base/errors.ts';
-// Releases up to 0.6.0 lack the export `taskFailures`, so it cannot be named here.
-export * from '../../agent/platform/base/serial-queue.ts';
+export { taskFailures } from '../../agent/platform/base/serial-queue.ts';
 export { loadConfig } from '../../agent/platform/config/load.ts';
 export { ready } from '../../agent/platform/crypto/ed25519.ts';
 export { FeatureStack } from '../../agent/platform/feature/stack.ts';

@@ -98,7 +98,7 @@ export const NETWORK_STEPS = {
 
     // The command sets `labels` if the mode is `off` after its wait, during which another mode can arrive.
     const possible = policy.valuesOn(host.name);
-    const isWorker = host.daemon!.networks.open.definitions.role?.isWorker;
+    const isWorker = host.daemon!.networks.open.definitions.role.isWorker;
     const fact = policy.begin(host.name, clockOf(world, host), 'labels');
     if (!possible.includes('off') && fact.overlap === undefined) policy.cancel(fact);
 

@@ -124,7 +124,7 @@ void t.test('the listing also shows the settings that are flags', async (test) =
   test.equal(await listed(), 'internal policy=labels allow-out=*,host:80');
 });
 
-void t.test('inspect has all lines of version 0.6.0, in their order', async (test) => {
+void t.test('the lines of inspect keep their order', async (test) => {
   const { onA } = await start(test);
   const options = '--opt discovery --opt egress-via=internet@b+internet@a --opt guard=strict';
   await onA(`create red --routed --mesh --allow-out host:80 ${options}`);

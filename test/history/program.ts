@@ -2,7 +2,7 @@
  * Bundles the daemon's source with the substitutes in place of what they replace. No global of the test's
  * own process changes, and the source of a release can run beside the current one.
  */
-import { existsSync, readFileSync, realpathSync } from 'node:fs';
+import { readFileSync, realpathSync } from 'node:fs';
 import { createRequire } from 'node:module';
 import { join, relative, resolve } from 'node:path';
 import { fileURLToPath, pathToFileURL } from 'node:url';
@@ -20,21 +20,6 @@ export type Program = typeof Layers;
 const ROOT = fileURLToPath(PROGRAM_ROOT);
 const require = createRequire(import.meta.url);
 
-/** Releases up to 0.6.0 have no commands layer. Their layer `inspect` opens the commands for rules. */
-const RELEASED_COMMANDS = `
-  import { RuleCommands } from '../../agent/inspect/flows/rule-commands.ts';
-  export function openCommands(layers) {
-    const ruleCommands = new RuleCommands({
-      ...layers,
-      definitions: layers.networks.open.definitions,
-      modeChanges: layers.policy.modeChanges,
-      evidenceOf: layers.flows.evidenceOf,
-      allContainers: layers.flows.containers,
-    });
-    layers.networks.outboundLists = ruleCommands;
-    return { ruleCommands };
-  }`;
-
 /** For a simulation that runs more of the daemon than the histories do. */
 export interface Variant {
   /** Replaces the substitutes. */
@@ -50,13 +35,9 @@ export async function loadProgram(
   { modules = MODULES, exports = '' }: Variant = {},
 ): Promise<Program> {
   const layers = readFileSync(join(ROOT, 'test/history/layers.ts'), 'utf8') + exports;
-  const hasCommandsLayer = existsSync(join(root, 'agent/run/layers/commands.ts'));
-  const contents = hasCommandsLayer
-    ? layers
-    : layers.replace(/^export \{ openCommands .*$/m, RELEASED_COMMANDS);
 
   const { outputFiles } = await build({
-    stdin: { contents: contents.replaceAll('../../', './'), resolveDir: realpathSync(root) },
+    stdin: { contents: layers.replaceAll('../../', './'), resolveDir: realpathSync(root) },
     define: {
       'process.env.OVD_AUDIT_SECONDS': '"10"',
       'import.meta.url': JSON.stringify(pathToFileURL(join(root, 'package.json'))),
@@ -80,33 +61,22 @@ export async function loadProgram(
   compileFunction(source, Object.keys(scope), { filename: 'daemon' })(...Object.values(scope));
   await Promise.all([module.exports.ready, ready]);
 
-  // Releases up to 0.6.0 lack this signal.
-  module.exports.taskFailures?.watch((error) => current.fail(error));
+  module.exports.taskFailures.watch((error) => current.fail(error));
   return module.exports;
 }
 
-/** The path of a module below `agent`. A release may have the file one directory further up. */
-function pathIn(agent: string, name: string): string {
-  const above = name.replace(/[^/]+\/([^/]+)$/, '$1');
-  return existsSync(join(agent, `${name}.ts`)) || above in MODULES ? name : above;
-}
-
 function substituting(agent: string, modules: typeof MODULES): Plugin {
-  const substitutes = new Map(Object.keys(modules).map((name) => [pathIn(agent, name), name]));
   return {
     name: 'substitutes',
     setup(bundler) {
-      bundler.onResolve({ filter: /^\./ }, ({ path, resolveDir, importer }) => {
+      bundler.onResolve({ filter: /^\./ }, ({ path, resolveDir }) => {
         const name = relative(agent, resolve(resolveDir, path)).replace(/\.ts$/, '');
-        if (importer === '<stdin>' && !(name in modules))
-          return { path: join(agent, `${pathIn(agent, name)}.ts`) };
-        const substitute = name in modules ? name : substitutes.get(name);
-        return substitute === undefined ? undefined : { path: substitute, namespace: 'substitute' };
+        return name in modules ? { path: name, namespace: 'substitute' } : undefined;
       });
       bundler.onLoad({ filter: /./, namespace: 'substitute' }, ({ path }) => ({
         resolveDir: agent,
         contents: `
-          export * from ${JSON.stringify(join(agent, `${pathIn(agent, path)}.ts`))};
+          export * from ${JSON.stringify(join(agent, `${path}.ts`))};
           export const { ${Object.keys(modules[path]!).join()} } = MODULES['${path}'];`,
       }));
     },

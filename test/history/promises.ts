@@ -264,10 +264,9 @@ export class Promises {
   }
 
   /** Whether the host must know that each network of this name had egress hosts. */
-  expectsEgressHosts({ name: host, daemon }: Host, name: string): boolean {
+  expectsEgressHosts({ name: host }: Host, name: string): boolean {
     const named = [...this.#world.networks.values()].filter((network) => network.name === name);
     return (
-      'egressHosts' in daemon! &&
       named.some((network) => this.#world.knowledge.knows(host, network)) &&
       named.every(({ options }) => !options['egressVia']!.valuesOn(host).includes('none'))
     );

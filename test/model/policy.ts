@@ -84,10 +84,6 @@ export class PolicedCore extends CachedCore {
     runCommands(this.h, this.tables.setMembers(set, members));
   }
 
-  setOldHosts(peers: readonly number[]): void {
-    runCommands(this.h, this.tables.setOldHosts(peers));
-  }
-
   /** Empties the table of the connections of ports with a policy, as evictions would. */
   loseConnections(): void {
     const { h } = this;

@@ -31,10 +31,7 @@ const platform = openPlatform({ config, descriptors, features: new FeatureStack(
 const credentials = await readCredentials(platform);
 const datapath = await openDatapath(platform, credentials.keys.isClosed);
 const recovered = await recoverRuntimes(datapath);
-const { endpoints } = await openOverlay(await openCluster(datapath, credentials), recovered, {
-  copiesMeshRules: false,
-  path: '',
-});
+const { endpoints } = await openOverlay(await openCluster(datapath, credentials), recovered);
 
 async function respond(socket: Socket, request: string): Promise<void> {
   const [method, ...args] = JSON.parse(request) as [StoreMethod, ...unknown[]];

@@ -118,38 +118,36 @@ netnsTest('firewall rules on an ingress host without Docker', PROGRAMS, async (t
 
   const byHostPort = '-p tcp -m tcp --dport 8080';
   const noEffect = { severity: 'warn', what: /names the host's side of a mesh port, and so has no effect/ };
-  const checkRange = async (host: string): Promise<void> => {
-    const findings = await change(`iptables -F DOCKER-USER
-      iptables -A DOCKER-USER -d 10.55.0.0/16 -p tcp --dport 81 -j ACCEPT
-      iptables -A DOCKER-USER -p tcp --dport 1024:8099 -m conntrack --ctstate NEW -j DROP`);
-    t.same(findings, []);
-    t.equal(await verdict(tcp), 'answered', `an exception for the backend precedes a range on ${host}`);
-  };
-  const restart = async (edit: string): Promise<void> => {
-    await daemons[0]!.stop();
-    await shell(`cd ${ingress.scratch}/state; ${edit}`);
-    daemons[0] = await startHost(ingress);
-    await allKnown(daemons[0], 2);
-  };
-  await checkRange('a new host');
-  t.match(await change(`iptables -F DOCKER-USER; iptables -A DOCKER-USER ${byHostPort} -j DROP`), [noEffect]);
-  t.equal(await verdict(tcp), 'answered', "a rule for the host's port has no effect on a new host");
-
-  // The state directory of 0.3.0 lacks these files.
-  await restart('rm upgrade.json own-subnets.json');
-  t.match(await change(':'), [{ severity: 'info', what: /was upgraded/, cure: /state\/upgrade.json/ }]);
-  t.equal(await verdict(tcp, SILENCE_MS), 'silent', 'that rule still closes the port after an upgrade');
-  await change('iptables -I DOCKER-USER -p tcp --dport 81 -j ACCEPT');
-  t.equal(await verdict(tcp, SILENCE_MS), 'silent', "an exception for any container's port does not open it");
-  await change(`iptables -I DOCKER-USER -s ${outside.ipv4} -d 240.0.0.1 -j ACCEPT`);
-  t.equal(await verdict(tcp), 'answered', 'an exception for the virtual IP still applies');
+  const ofRange = await change(`iptables -F DOCKER-USER
+    iptables -A DOCKER-USER -d 10.55.0.0/16 -p tcp --dport 81 -j ACCEPT
+    iptables -A DOCKER-USER -p tcp --dport 1024:8099 -m conntrack --ctstate NEW -j DROP`);
+  t.same(ofRange, []);
+  t.equal(await verdict(tcp), 'answered', 'an exception for the backend precedes a range');
   t.match(
     await change(`iptables -F DOCKER-USER; iptables -N ban; iptables -A DOCKER-USER ${byHostPort} -j ban`),
     [noEffect],
   );
-  await checkRange('an upgraded host');
-  await restart('sed -i s/true/false/ upgrade.json');
-  t.notMatch(await shell('iptables-save'), /OVERLAYD-MESH/, 'the operator can end the copies');
+  t.match(await change(`iptables -F DOCKER-USER; iptables -A DOCKER-USER ${byHostPort} -j DROP`), [noEffect]);
+  t.equal(await verdict(tcp), 'answered', "a rule for the host's port has no effect");
+
+  // These commands leave what a daemon leaves that has kept the rule in force with a copy.
+  await daemons[0]!.stop();
+  await shell(`sed -i s/false/true/ ${ingress.scratch}/state/upgrade.json
+    iptables -t mangle -N OVERLAYD-MESH
+    iptables -t mangle -A OVERLAYD-MESH ${byHostPort} -j DROP
+    iptables -t mangle -I FORWARD -j OVERLAYD-MESH`);
+  const refused = ingress.startDaemon();
+  await until('the start is refused', 60_000, () => refused.log().includes('--ctorigdstport PORT'));
+  await refused.stop();
+  t.match(refused.log(), `iptables -A DOCKER-USER ${byHostPort} -j DROP`);
+  t.match(await shell('iptables-save'), /-A OVERLAYD-MESH .* -j DROP/, 'the copy stays in force');
+
+  await shell('iptables -R DOCKER-USER 1 -p tcp -m conntrack --ctorigdstport 8080 -j DROP');
+  daemons[0] = await startHost(ingress);
+  await allKnown(daemons[0], 2);
+  t.notMatch(await change(':'), [noEffect]);
+  t.notMatch(await shell('iptables-save'), /OVERLAYD-MESH/, 'the copy is removed after the fix');
+  t.equal(await verdict(tcp, SILENCE_MS), 'silent', 'the rewritten rule closes the port');
 
   t.match(await change('iptables -F DOCKER-USER; iptables -A DOCKER-USER -p tcp --dport 81 -j REJECT'), [
     { what: /blocks external clients of the published port 8080\/tcp: .*--dport 81/ },

@@ -270,7 +270,9 @@ netnsTest('the plugins', ['curl', 'iptables'], async (t) => {
   });
 
   await t.test('CNI_ARGS carry rules and groups, and an empty list of rules is kept', async (sub) => {
-    const CNI_ARGS = `${RECORDED.nomadAdd.env.CNI_ARGS};ALLOW=web:80,host;allow-out=;GROUPS=backend`;
+    // Until 0.10.0: the plugin of 0.8.0 adds this argument.
+    const marker = 'ALLOW and ALLOW_OUT need a newer overlayd daemon';
+    const CNI_ARGS = `${RECORDED.nomadAdd.env.CNI_ARGS};ALLOW=web:80,host;allow-out=;GROUPS=backend;${marker}`;
     const { allow, allowOut, groups } = (await replay(withEnv(RECORDED.nomadAdd, { CNI_ARGS }))).attachment!;
     sub.strictSame([allow, allowOut, groups], ['web:80,host', '', 'backend,api.shop']);
     sub.strictSame(await call(RECORDED.nomadDel), SILENT_SUCCESS);

@@ -1,64 +1,101 @@
 /**
- * A host that runs a release enforces no policy. It rules a mode out, and under `deny` its traffic is
- * dropped.
+ * Network policy and the cluster-wide commands in a closed cluster with a host of the previous release.
+ * Today's CLI talks to both daemons, as it does during an upgrade.
  */
+import type { DaemonOptions } from '../../agent/demo/daemon-command.ts';
+import type { Daemon } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
-import type { NetworkDetail } from '../../agent/overlay/networks/schemas.ts';
+import { rulesApi } from '../../agent/inspect/flows/api.ts';
+import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
+import { optionOf } from '../../agent/overlay/networks/options.ts';
+import type { NetworkUpdate } from '../../agent/overlay/networks/options.ts';
+import { partition } from '../netns/closed-hosts.ts';
 import { attach } from '../netns/fast-path-hosts.ts';
 import { missing, rootTest } from '../netns/guard.ts';
 import { createPoliced, listen, startPolicyBed, targets, wrongVerdicts } from '../netns/policy-bed.ts';
-import { WAIT_MS, problemsOf } from '../netns/tokens.ts';
-import { withSoak } from '../soak.ts';
+import { MAIN, WAIT_MS, apiOf, invite } from '../netns/tokens.ts';
 import { buildProblem, buildRelease } from './build.ts';
+import { PREVIOUS } from './samples.ts';
 
-for (const release of withSoak(['44cb0b2'], ['23de7d0'])) {
-  const problem = testbedProblem()?.message ?? missing(['iptables', 'unshare']) ?? buildProblem(release);
-  rootTest(`network policy beside a host of ${release}`, problem, async (t) => {
-    const program = buildRelease(release);
-    const { testbed, daemons, start } = await startPolicyBed(t, 1);
-    const current = daemons[0]!;
-    const old = await start(testbed.addHost(), { program });
-    await Promise.all([current.ready(1), old.ready(1)]);
-    await createPoliced(current, 'blue', 81, 'deny');
-    const server = await attach(current, 'server', 'blue', { allow: '*:80, api:81', groups: 'servers' });
-    const client = await attach(current, 'client', 'blue');
-    await listen(server.place, 80, 81);
+const problem = testbedProblem()?.message ?? missing(['iptables', 'unshare']) ?? buildProblem(PREVIOUS);
+const parameters = { name: 'red' };
 
-    await until('the released host attaches the network', WAIT_MS, async () => {
-      return (await old.client('networks', 'attach', 'blue', '--tap', 'blue0')).status === 0;
-    });
-    const machine = old.host.addContainer({ parent: 'blue0', ipv4: '10.81.200.9' });
-    await until('the doctor names the released host', WAIT_MS, async () =>
-      (await problemsOf(current)).some(
-        ({ severity, what }) => severity === 'error' && /h2/.test(what) && /policy/.test(what),
-      ),
-    );
-    const address = [server.ips[0]!];
-    t.same(await wrongVerdicts(client.place, targets(address, 80, true)), []);
-    await until('traffic from the released host is dropped', WAIT_MS, async () => {
-      t.same(
-        await wrongVerdicts(machine, targets(address, 80, false)),
-        [],
-        'although a rule matches its address',
-      );
-      return ((await current.status()).drops['policy-old-host'] ?? 0) > 0;
-    });
+const update = (daemon: Daemon, body: NetworkUpdate) =>
+  apiOf(daemon).ask(networksApi.update, { parameters, body });
+const type = ({ host, socket }: Daemon, ...words: string[]) =>
+  host.exec([process.execPath, MAIN, ...words, '--socket', socket]);
 
-    const weaker = await current.json<NetworkDetail>('networks', 'update', 'blue', '--policy', 'labels');
-    t.same(weaker.unconfirmed, ['h2'], 'a weaker mode is possible');
-    const underLabels = [...targets(address, 80, true), ...targets(address, 81, false)];
-    t.same(await wrongVerdicts(machine, underLabels), [], 'under labels, it matches addresses and no names');
-    t.match(await current.client('networks', 'update', 'blue', '--policy', 'deny'), {
-      status: 1,
-      stderr: /the release of overlayd on h2 enforces no policy/,
-    });
-
-    const known = (await old.fdb()).map(({ mac }) => mac);
-    t.ok(
-      known.includes(server.attachment.mac),
-      'the released host reads the records beside the policy names',
-    );
-    t.notMatch(old.log(), /"level":"(error|fatal)"/);
-  });
+async function optionsOn(daemon: Daemon): Promise<string> {
+  const network = await apiOf(daemon)
+    .ask(networksApi.show, { parameters })
+    .catch(() => ({}));
+  return (['policy', 'mesh', 'guard'] as const).map((key) => optionOf(network, key)).join();
 }
+
+rootTest('network policy beside a host of the previous release', problem, async (t) => {
+  const program = buildRelease(PREVIOUS);
+  const { testbed, start } = await startPolicyBed(t, 0);
+  const closed = (...args: string[]): DaemonOptions => ({ join: [], open: false, args });
+  const a = await start(testbed.addHost(), closed('--init'));
+  const b = await start(testbed.addHost(), closed('--join', (await invite(a)).token));
+  const previous = await start(testbed.addHost(), { ...closed('--join', (await invite(a)).token), program });
+  const all = [a, b, previous];
+  const allHave = (options: string) =>
+    until(`all hosts have the options ${options}`, WAIT_MS, async () =>
+      (await Promise.all(all.map(optionsOn))).every((each) => each === options),
+    );
+  await Promise.all(all.map((daemon) => daemon.ready(2)));
+
+  await createPoliced(a, 'red', 81, 'off', ['mesh']);
+  await allHave('off,true,');
+  const ports = [{ protocol: 'tcp', port: 80, hostPort: 8080 } as const];
+  const db = await attach(previous, 'db', 'red', { allow: 'web:81' });
+  const web = await attach(a, 'web', 'red', { ports });
+  await Promise.all([listen(db.place, 80, 81), listen(web.place, 80, 81)]);
+  t.same(await wrongVerdicts(web.place, targets(db.ips, 80, true)), []);
+
+  await t.test('two updates on a host that is cut off do not turn deny off', async (sub) => {
+    partition('add', [b.host], [a.host, previous.host]);
+    await update(b, { mesh: false });
+    await update(b, { guard: 'strict' });
+    await update(a, { policy: 'deny' });
+    partition('del', [b.host], [a.host, previous.host]);
+    await allHave('deny,false,strict');
+    sub.same(
+      await wrongVerdicts(web.place, [...targets(db.ips, 81, true), ...targets(db.ips, 80, false)]),
+      [],
+    );
+  });
+
+  await t.test('the previous release stores rules, and the other hosts apply them', async (sub) => {
+    await Promise.all(all.map((daemon) => daemon.ready(2)));
+    const entries = [{ name: 'web', allow: ['db:81'] }];
+    sub.same((await apiOf(previous).ask(rulesApi.apply, { parameters, body: { entries } })).unconfirmed, []);
+    sub.same(
+      await wrongVerdicts(db.place, [...targets(web.ips, 81, true), ...targets(web.ips, 80, false)]),
+      [],
+    );
+  });
+
+  for (const daemon of [a, previous])
+    await t.test(`the commands on ${daemon.host.name} cover both releases`, async (sub) => {
+      sub.match(await type(daemon, 'status'), { status: 0 });
+      sub.match(await type(daemon, 'containers'), { status: 0, stdout: /db[^]*web|web[^]*db/, stderr: /^$/ });
+      sub.notMatch((await type(daemon, 'doctor', '--all')).stdout, /checked/);
+      await until('the flows of both hosts are listed', WAIT_MS, async () => {
+        const { stdout } = await type(daemon, 'flows', '--denied');
+        return /web +db +80/.test(stdout) && /db +web +80/.test(stdout);
+      });
+
+      sub.match(await type(daemon, 'explain', 'web', 'db', '--port', '81', '--expect', 'allow'), {
+        status: 0,
+      });
+      const viaPort = await type(daemon, 'explain', 'db', 'h1', '--port', '8080', '--expect', 'deny');
+      sub.match(viaPort, { status: 0, stdout: /^ +h3: [^]*^ +h1: /m }, 'the trace has a hop of each host');
+    });
+
+  await update(previous, { policy: 'off' });
+  await allHave('off,false,strict');
+  t.same(await wrongVerdicts(web.place, targets(db.ips, 80, true)), [], 'either release changes the mode');
+});

@@ -2,8 +2,7 @@
  * Reads the parameter `filters` of Docker's API, and compares values as Docker does. An object must pass all
  * filters. It passes a filter if one of the values matches, except that it needs all values of `label`.
  *
- * The list of containers refuses a filter that it cannot apply. Events and networks ignore such a filter,
- * because version 0.6.0 accepted all their parameters.
+ * The list of containers refuses a filter that it cannot apply. Events and networks ignore such a filter.
  */
 import { setFlagsFromString } from 'node:v8';
 import { z } from 'zod';

@@ -60,7 +60,7 @@ export function containerSelection(
   network: NetworkDefinition,
 ): <T extends ListedContainer>(containers: readonly T[]) => T[] {
   const passes = predicateOf(filtersOf(query), containerFilters(network));
-  // Version 0.6.0 accepted any text here, so a limit that is no number is ignored.
+  // A limit that is no number is ignored.
   const limit = Math.floor(Number(query.get('limit')));
 
   return (containers) =>

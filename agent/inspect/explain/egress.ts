@@ -94,8 +94,7 @@ export function whyClosed(options: EgressOptions, network: ExplainNetwork, ip: s
   const route = egressRouteOf(options, network, ip);
   if (route === undefined && egressHosts.destinations.publicAddresses.includes(ip)) {
     const detail = `${ip} is a public address of ${self}, to which containers connect from their own host. That host does not know the address.`;
-    const fix = "Try again in a few seconds. If nothing changes, upgrade overlayd on the container's host.";
-    return { cause: 'not-shared', detail, fix };
+    return { ...egressPending(detail), cause: 'not-shared' };
   }
 
   const steps = [];

@@ -98,7 +98,6 @@ const hopResultSchema = z.object({
   from: text.optional(),
   to: text.optional(),
   next: arrivalSchema.optional(),
-  /** Release 0.7.0 neither sends nor reads it. */
   warning: warningSchema.optional(),
   /**
    * Whether a container's packet is for this host, and its source address at the destination. `source` is
@@ -108,12 +107,9 @@ const hopResultSchema = z.object({
   stack: z.object({ isLocal: z.boolean(), source: text.optional() }).optional(),
 });
 
-/**
- * The requests between hosts. Earlier versions ignore `locate` and `inbound`. Release 0.3.0 ignores
- * `hostPort`, and the fields `followsPorts` and `isHost`. Release 0.4.0 ignores `isDnsName`. Release 0.6.0
- * ignores `isVacant`, and neither sends nor reads the field `firewall` of a hop.
- */
+/** The requests between hosts. */
 export const requestSchema = z.union([
+  // Until 0.10.0: without `followsPorts`, a host of 0.8.0 responds with the hop through a published port.
   z.object({ connection: connectionSchema, followsPorts: z.boolean().optional() }),
   z.object({ hostPort: connectionSchema }),
   z.object({ inbound: connectionSchema }),

@@ -32,8 +32,7 @@ export function withDnsNames(end: FlowEnd, names: readonly string[], hasMore = f
 }
 
 /**
- * The receiver of a denied query, or of all those for whose names the log has no room. Release 0.4.0 prints
- * only the `name` of an unknown end, so it needs no address.
+ * The receiver of a denied query, or of all those for whose names the log has no room.
  */
 export function deniedQueryEnd(dnsName: string | undefined): FlowEnd {
   const name = dnsName ?? '*';

@@ -33,7 +33,7 @@ export function sideOf(
   return direction === 'in' ? [flow.to, flow.from, flow.ingress] : [flow.from, flow.to, flow.egress];
 }
 
-/** The texts of a container's own lists. A host of 0.3.0 reports no others. */
+/** The texts of a container's own lists. A pod has no others. */
 export function ownTexts({ own, allow, allowOut }: ContainerPolicy): NonNullable<ContainerPolicy['own']> {
   return own ?? { allow: allow?.map(({ text }) => text), allowOut: allowOut?.map(({ text }) => text) };
 }

@@ -7,7 +7,7 @@
  *
  * Compose rejects a service `*`, so a Compose file that lacks this entry does not remove it.
  *
- * The name of an entry shows its owner, because an older host would drop any further field.
+ * The name of an entry shows its owner, because a stored entry has no field for that.
  */
 import {
   EVERY_CONTAINER,

@@ -21,7 +21,7 @@ const lost = count.describe(
 const losses = z
   .array(z.object({ network: text, count }))
   .optional()
-  .describe('The lost verdicts by network. Those of hosts with release 0.3.0 are counted only in lost');
+  .describe('The lost verdicts by network');
 const missing = z.array(gapSchema).describe('Empty if every host has answered in full');
 
 const runtime = text.describe('compose, docker, podman, cni, nomad, attach or kubernetes');
@@ -74,7 +74,9 @@ export const decisionSchema = z.object({
   verdict: verdictSchema,
   cause: z
     .enum(['open', 'rule', 'no-rule', 'pending', 'old-host'])
-    .describe('open: the container has no rules for this direction; pending: its rules were not known'),
+    .describe(
+      'open: the container has no rules for this direction; pending: its rules were not known; old-host: only in flows that an earlier version has logged',
+    ),
   rule: text.optional().describe('The text of the rule that matched'),
   number: count
     .optional()
@@ -255,7 +257,6 @@ export const rulesChangeSchema = z.object({
   changes: z.array(listChangeSchema),
   opened: z
     .array(openingSchema)
-    .default([])
     .describe('The running containers that the change opens. The modes off and audit are judged as deny'),
   denied: z
     .array(

@@ -53,7 +53,7 @@ export class ListingExchange extends PeerRpc {
     super(LISTING, options, (json) => budget.run(() => respond(options, json)) ?? []);
   }
 
-  /** Like `ask`, for a host with the capability `meshPortCheck`. */
+  /** Like `ask`, for the mesh ports that a host does not open. */
   async askClosedPorts(
     host: string,
     ports: readonly string[],

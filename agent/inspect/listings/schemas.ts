@@ -7,7 +7,7 @@ import { serviceSchema } from '../../overlay/services/schemas.ts';
 
 export const gapSchema = z.object({
   network: z.string().optional().describe('Absent if the gap affects all networks'),
-  reason: z.string().describe('not-ready, host-down, older-version, no-answer or too-many'),
+  reason: z.string().describe('not-ready, host-down, no-answer or too-many'),
   message: z.string().describe('What is not listed, why, and where to look'),
 });
 

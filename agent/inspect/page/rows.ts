@@ -31,7 +31,7 @@ export function endpointsOf(fdb: readonly FdbEntry[]): FdbEntry[] {
 /** Sorts hosts that need attention first, then this host, then the others. */
 export function hostRows(status: Status, peers: readonly Peer[], all: Iterable<ContainerRow>): HostRow[] {
   const containers = countBy(all, ({ host }) => host);
-  const roles = [status.cluster ?? {}, ...peers].map(shortRoleText);
+  const roles = [status.cluster, ...peers].map(shortRoleText);
   const hasWorker = [status.cluster, ...peers].some((host) => host?.role === 'worker');
 
   const rows = [selfRow(status), ...peers.map(hostRow)].map((row, index) => {
@@ -60,12 +60,10 @@ function selfRow({ node, advertiseAddr, dataPathAddr, version, fastPath }: Statu
     ...(dataPathAddr !== advertiseAddr && { dataAddress: dataPathAddr }),
     state: 'alive',
     version,
-    ...(fastPath !== undefined && {
-      fastPath:
-        fastPath.suspended === undefined
-          ? { state: fastPath.mode, reason: fastPath.reason }
-          : { state: 'suspended', reason: 'this host is not a member of the cluster' },
-    }),
+    fastPath:
+      fastPath.suspended === undefined
+        ? { state: fastPath.mode, reason: fastPath.reason }
+        : { state: 'suspended', reason: 'this host is not a member of the cluster' },
   };
 }
 

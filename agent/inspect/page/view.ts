@@ -192,7 +192,7 @@ export interface Arrow extends Pick<Flow, 'verdict' | 'count' | 'last'> {
 export interface FlowMap {
   /** The number of lost verdicts that may belong on this map. */
   readonly lost: number;
-  /** The networks that lost them. Empty if a host does not report its losses by network. */
+  /** The networks that lost them. */
   readonly lostOn: Some<string>;
   readonly networks: readonly (FlowListing['networks'][number] & { readonly hasContainers: boolean })[];
   /** The hosts have not listed their flows yet. */

@@ -202,11 +202,6 @@ function echoFindings(peer: Peer, echo: EchoStatus | undefined, { dataPort, echo
   const severity = relay === undefined ? 'error' : 'warn';
   const where = formatHostPort(echo.addr.ip, echo.addr.port);
   const id = dataPortBlocked(name);
-  // A neighbour that has chosen another path ignores the datagrams from this host's local address.
-  const open =
-    peer.routerPath === 'lan'
-      ? `Run "overlayd peers -o wide" on ${name}. If its DATA PATH for this host is not in the LAN after a minute, upgrade ${name}. Otherwise, open`
-      : 'Open';
   const findings: Finding[] = [];
   if (peer.routerPath === 'router' && peer.blocked !== undefined) {
     findings.push({
@@ -224,7 +219,7 @@ function echoFindings(peer: Peer, echo: EchoStatus | undefined, { dataPort, echo
       id,
       severity,
       what: `UDP ${echo.addr.port} of ${name} (${where}) does not answer${received ? ', though its own datagrams arrive here' : ''}: ${relay === undefined ? 'no traffic passes' : `traffic goes through ${relay}`}`,
-      cure: `${open} UDP ${echo.addr.port} to ${echo.addr.ip} in firewalls and security groups.`,
+      cure: `Open UDP ${echo.addr.port} to ${echo.addr.ip} in firewalls and security groups.`,
       possibleCauses: [CAUSE.anyFirewall],
     });
   } else if (echo.state === 'shut-here') {
@@ -233,7 +228,7 @@ function echoFindings(peer: Peer, echo: EchoStatus | undefined, { dataPort, echo
       id,
       severity,
       what: `${name} (${where}) answers, but its own datagrams do not reach UDP ${dataPort} of this host${relay === undefined ? '' : `: traffic goes through ${relay}`}`,
-      cure: `${open} UDP ${dataPort} for incoming datagrams in the firewall and security group of this host.`,
+      cure: `Open UDP ${dataPort} for incoming datagrams in the firewall and security group of this host.`,
       possibleCauses: [CAUSE.anyFirewall],
     });
   }

@@ -63,15 +63,13 @@ export const statusSchema = z.object({
     })
     .optional()
     .describe('Present on a Kubernetes Node'),
-  /** Absent from older daemons. */
-  cluster: clusterSchema.optional(),
+  cluster: clusterSchema,
   priority: z
     .object({
       nice: z.number(),
       cpuWeight: z.number().optional().describe("The weight of the daemon's cgroup or pod; 100 is normal"),
     })
-    .optional()
-    .describe('The CPU priority of the daemon; absent from older daemons'),
+    .describe('The CPU priority of the daemon'),
   uptimeSeconds: z.number().min(0),
   advertiseAddr: z.string(),
   dataPathAddr: z.string(),
@@ -84,11 +82,10 @@ export const statusSchema = z.object({
   dataPort: z.int(),
   /** I/O path in use. */
   io: z.enum(['batch', 'dgram']),
-  /** Containers' frames are read and written by io_uring; absent from older daemons. */
-  ioUring: z.boolean().optional(),
+  /** Containers' frames are read and written by io_uring. */
+  ioUring: z.boolean(),
   workers: z.int().describe('The value of the setting "workers"'),
-  /** Absent from older daemons. */
-  fastPath: fastPathSchema.optional(),
+  fastPath: fastPathSchema,
   /**
    * The cipher implementation that encrypted networks use on this host; absent if there are no such networks.
    */
@@ -96,23 +93,20 @@ export const statusSchema = z.object({
   /** Other hosts by state; this one is not counted. */
   peers: z.object({ alive: count, suspect: count, dead: count, left: count }),
   advice: z.string().optional().describe('What to do while all members across a router are down'),
-  /** Hosts that are down. Absent from older daemons, like the next field. */
-  down: z.array(z.object({ name: z.string(), addr: z.string(), since: downSince })).optional(),
+  /** Hosts that are down. */
+  down: z.array(z.object({ name: z.string(), addr: z.string(), since: downSince })),
   /** Hosts whose direct path is blocked. Without a `relay`, no traffic passes. */
-  blocked: z.array(blockedPortSchema.extend({ name: z.string(), relay: z.string().optional() })).optional(),
+  blocked: z.array(blockedPortSchema.extend({ name: z.string(), relay: z.string().optional() })),
   networks: z.array(networkSummarySchema),
   frames: framesSchema,
   /** Dropped frames and datagrams by reason. */
   drops: countsByName,
-  /**
-   * The part of `drops` that came in short bursts, as when a host or container starts. Absent from older
-   * daemons.
-   */
-  transientDrops: countsByName.optional(),
-  /** Absent from older daemons, without gossip encryption. */
+  /** The part of `drops` that came in short bursts, as when a host or container starts. */
+  transientDrops: countsByName,
+  /** Absent without gossip encryption. */
   gossipEncryption: gossipEncryptionSchema.optional(),
-  /** Fingerprint of this host's key; absent from older daemons, without revocation. */
-  identity: z.string().optional(),
+  /** Fingerprint of this host's key. */
+  identity: z.string(),
   /** Set if other hosts no longer accept this one as a member. */
   revoked: revokedSchema.optional(),
   /** Running containers of this host that have lost their interface. Absent if there are none. */

@@ -16,8 +16,8 @@
  * The first two are served for Docker's namespaces only, and `netfilter` for Podman's only. No request is
  * served for the host's own namespace.
  *
- * The 1 is the number of queues, which helpers of 0.6.0 and earlier require. Each connection starts the
- * installed helper, so the versions differ only between an upgrade or downgrade and the daemon's restart.
+ * The 1 is the number of queues. Each connection starts the installed helper, so between an upgrade and its
+ * restart the daemon talks to a newer one.
  *
  * Each response is "ok" with the descriptors, or the text of an error.
  */

@@ -24,7 +24,7 @@ export const networkSummarySchema = z.object({
   routed: z.boolean().optional(),
   /** The ports that the network's containers publish are open on every host. */
   mesh: z.boolean().optional(),
-  /** The mode of network policy. Absent from daemons up to 0.3.0. */
+  /** The mode of network policy. */
   policy: z.enum(POLICY_MODES).optional(),
   options: z
     .array(z.string())
@@ -171,7 +171,6 @@ export const networkRemovalSchema = z.object({
   id: z.string(),
   /** The hosts whose endpoints or TAPs were disconnected by a forced removal. */
   cut: z.array(networkUseSchema),
-  /** Like `warnings`, absent from daemons up to 0.4.0. */
   stranded: strandedSchema.optional(),
   warnings: z.array(z.string()).optional(),
 });

@@ -3,8 +3,8 @@
  * with other hosts.
  *
  * The definition of each network has a mark with the time of its latest rules. A host can therefore tell
- * missing rules from none. Every host with later rules corrects the mark, so it follows a crash, an upgrade
- * and a command on 0.4.0.
+ * missing rules from none. Every host with later rules corrects the mark, so it is right again after a
+ * crash.
  */
 import { isDeepStrictEqual } from 'node:util';
 import { rulesMarkOf } from '../../../proto/networks/change-times.ts';

@@ -68,7 +68,7 @@ export function portsOfTexts(texts: readonly string[]): HostPort[] {
   return texts.flatMap((text) => portsOfRange(parsePortRange(text)!));
 }
 
-const CLOSED_REASONS = 'in-use, excluded (by ingress-ports), ingress-off, needs-upgrade or failed';
+const CLOSED_REASONS = 'in-use, excluded (by ingress-ports), ingress-off or failed';
 export const closedRangeSchema = z.object({
   ports: z.string().max(32).describe('A port or a range'),
   reason: z.string().max(64).describe(CLOSED_REASONS),
@@ -77,9 +77,7 @@ export type ClosedRange = z.infer<typeof closedRangeSchema>;
 
 const checkSchema = z.object({
   closed: z.array(closedRangeSchema.extend({ host: z.string() })),
-  unknown: z.array(
-    z.object({ host: z.string(), reason: z.string().describe('host-down, older-version or no-answer') }),
-  ),
+  unknown: z.array(z.object({ host: z.string(), reason: z.string().describe('host-down or no-answer') })),
 });
 export type MeshPortCheck = z.infer<typeof checkSchema>;
 named('MeshPortCheck', checkSchema);

@@ -54,7 +54,7 @@ const portSchema = z.object({
   protocol: z.enum(['tcp', 'udp']),
   hostPort: z.int().min(1).max(65_535),
   families: z.array(z.union([z.literal(4), z.literal(6)])).max(2),
-  /** The backend that the firewall sees in each family. Version 0.3.0 has not saved it. */
+  /** The backend that the firewall sees in each family. A stored port may lack it. */
   shown: z
     .array(z.object({ ip: z.union([z.ipv4(), z.ipv6()]), port: z.int().min(0).max(65_535) }))
     .max(2)

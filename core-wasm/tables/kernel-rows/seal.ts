@@ -1,7 +1,7 @@
 /**
  * Ends the work of a run's kernel rows. The programs of that run stay attached until the next run replaces
- * them, and the next run may be of a release without kernel rows. So all open connections are copied into the
- * connection table, which every release reads.
+ * them, and the next run may have no access to the rows. So all open connections are copied into the
+ * connection table, which every run reads.
  *
  * A sealed row still serves the data of its connection. But the programs open no connection in it, and leave
  * every SYN, FIN and RST to the core. They then hold the row themselves, because the next run's core cannot.

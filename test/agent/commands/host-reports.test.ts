@@ -58,10 +58,7 @@ void t.test('a large cluster is asked a few hosts at a time', async (test) => {
   const { reports, shop, requests } = await start(test, hosts);
   test.equal((await reports.collect(shop, hosts)).size, hosts.length);
   test.equal(await reports.isAgreed(shop), false);
-  test.strictSame(
-    await reports.confirm(shop, { hosts: 'users', field: 'mode', value: 'off', sparesOlderHosts: false }),
-    [],
-  );
+  test.strictSame(await reports.confirm(shop, { hosts: 'users', field: 'mode', value: 'off' }), []);
   test.equal(requests.most, SMALL_REQUESTS_AT_ONCE);
 });
 

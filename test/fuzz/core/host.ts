@@ -138,7 +138,7 @@ const RULES: PolicyRule[] = [
 ];
 const POLICIES: readonly (PortPolicy | undefined)[] = [
   { ingress: RULES, egress: RULES, rejects: true, running: { id: 6, peer: { set: 'outside' } } },
-  { ingress: RULES, egress: 'open', refusesOldHosts: true },
+  { ingress: RULES, egress: 'open', refusesStaticPeers: true },
   { ingress: 'open', egress: 'open' },
   { ingress: [], egress: [], isAudit: true },
   { ingress: [], egress: [] },
@@ -170,7 +170,6 @@ export class Features {
         ...membersOf(['10.0.0.0/8', 'fd00::/8'], { isException: true }),
       ]),
       ...tables.setMembers(HOST_LINK_FORBIDDEN, membersOf(['10.2.0.0/16', 'fd02::/64'])),
-      ...tables.setOldHosts([1]),
       // This port's rules never change, so the sets keep their numbers.
       ...tables.setPort(OPEN.port, { ingress: RULES, egress: RULES, isAudit: true }, 'open'),
       ...CONTAINERS.flatMap((_, port) => tables.setPort(port, POLICIES[port], `port ${port}`)),

@@ -28,7 +28,6 @@ export class Policies {
       () => tables.setPort(port, randomPolicy(dice), `port ${port}`),
       () => tables.setMembers(dice.pick(SETS), randomMembers(dice)),
       () => tables.setMembers(dice.pick(SETS), randomMembers(dice)),
-      () => tables.setOldHosts(dice.oneIn(3) ? [dice.roll(2)] : []),
       () =>
         tables.setMembers(
           HOST_LINK_FORBIDDEN,
@@ -75,7 +74,7 @@ function randomPolicy(dice: Dice): PortPolicy | undefined {
     egress: rules(),
     isAudit: dice.oneIn(8),
     isPending: dice.oneIn(12),
-    refusesOldHosts: dice.oneIn(2),
+    refusesStaticPeers: dice.oneIn(2),
   };
 }
 

@@ -45,7 +45,7 @@ void t.test('each mode treats a container without rules in its own way', async (
   test.equal(compile('off', { allow: 'web' }).rows, undefined);
   test.strictSame(compile('labels', {}).rows, { ingress: 'open', egress: 'open' });
   test.strictSame(compile('labels', { allow: '', allowOut: '' }).rows, { ingress: [], egress: [] });
-  test.strictSame(compile('deny', {}).rows, { ingress: [], egress: 'open', refusesOldHosts: true });
+  test.strictSame(compile('deny', {}).rows, { ingress: [], egress: 'open', refusesStaticPeers: true });
   test.strictSame(compile('audit', {}).rows, { ...compile('deny', {}).rows, isAudit: true });
 });
 

@@ -74,16 +74,15 @@ const FAST_PATHS = new Map([
 
 /** @param {HostRow} host @returns {Fact[]} */
 function hostFacts(host) {
-  const { address = '', dataAddress = '', version, pathMtu, state } = host;
+  const { address = '', dataAddress = '', version = '', pathMtu } = host;
   const fastPath = fastPathCell(host);
   const reason = host.fastPath?.reason ?? FAST_PATHS.get(fastPath.text);
-  const unknownVersion = state === 'alive' ? { text: 'not announced (an older version)', kind: 'dim' } : '';
 
   return [
     ['State', stateCell(host)],
     ['Role', host.role ?? ''],
     ['Egress host of', egressText(host)],
-    ['Version', version ?? unknownVersion],
+    ['Version', version],
     ['Address', address, 'code'],
     ['Data address', dataAddress, 'code'],
     ['Path', pathCell(host)],

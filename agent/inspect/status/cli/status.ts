@@ -93,19 +93,17 @@ function lostInterfaceLines({ lostInterfaces = [] }: Status): string[] {
 }
 
 function ioText({ io, ioUring }: Status): string {
-  return ioUring === true ? `${io} with io_uring` : io;
+  return ioUring ? `${io} with io_uring` : io;
 }
 
-function fastPathLine({ fastPath }: Status): string[] {
-  if (fastPath === undefined) return [];
+function fastPathLine({ fastPath }: Status): string {
   const use = fastPath.mode === 'off' ? '' : `, entries ${fastPath.entries}, frames ${fastPath.frames}`;
-  return [`fast path  ${printable(fastPathText(fastPath))}${use}`];
+  return `fast path  ${printable(fastPathText(fastPath))}${use}`;
 }
 
-function priorityLine({ priority }: Status): string[] {
-  if (priority === undefined) return [];
+function priorityLine({ priority }: Status): string {
   const weight = priority.cpuWeight === undefined ? '' : `, CPU weight ${priority.cpuWeight}`;
-  return [`priority   nice ${priority.nice}${weight}`];
+  return `priority   nice ${priority.nice}${weight}`;
 }
 
 /**
@@ -114,7 +112,7 @@ function priorityLine({ priority }: Status): string[] {
 function notReadyLine({ ready, notReady, kubernetes, cluster, advice }: Status): string[] {
   if (ready || notReady === undefined || notReady === 'revoked') return [];
   const { what, cure } = NOT_READY[notReady];
-  const fix = cluster?.copiedFrom === undefined ? cure : printable(copiedStateFix(cluster.copiedFrom));
+  const fix = cluster.copiedFrom === undefined ? cure : printable(copiedStateFix(cluster.copiedFrom));
   return [`not ready  ${what}${(kubernetes?.problem ?? advice) === undefined ? `. ${fix}` : ''}`];
 }
 
@@ -138,14 +136,14 @@ function hostLines(label: string, texts: readonly string[]): string[] {
   );
 }
 
-function downLines({ down = [] }: Status): string[] {
+function downLines({ down }: Status): string[] {
   return hostLines(
     'down',
     down.map(({ name, addr, since }) => `${name} (${addr}) since ${since}`),
   );
 }
 
-function blockedLines({ blocked = [] }: Status): string[] {
+function blockedLines({ blocked }: Status): string[] {
   const texts = blocked.map(({ name, direction, port, relay }) => {
     const where = direction === 'inbound' ? `from ${name} to this host` : `from this host to ${name}`;
     return `UDP ${port} ${where}: ${relay === undefined ? 'no traffic passes' : `traffic goes through ${relay}`}`;
@@ -180,12 +178,12 @@ function renderStatus(context: CliContext, status: Status, options: ClientOption
     ...lostInterfaceLines(status).map((line) => colour('red', line)),
     ...notReadyLine(status),
     ...kubernetesLines(status),
-    ...(status.cluster === undefined ? [] : [`cluster    ${printable(clusterText(status.cluster))}`]),
+    `cluster    ${printable(clusterText(status.cluster))}`,
     `gossip     ${gossipText(status)}`,
     `encryption ${encryptionText(status.gossipEncryption)}`,
     `data       ${formatHostPort(status.dataPathAddr, status.dataPort)}, ${ioText(status)}, ${threadsText(status)}`,
-    ...fastPathLine(status),
-    ...priorityLine(status),
+    fastPathLine(status),
+    priorityLine(status),
     `peers      ${peers.join(', ')}`,
     ...downLines(status).map((line) => colour('red', line)),
     ...(status.advice === undefined ? [] : [`advice     ${printable(status.advice)}`]),

@@ -34,7 +34,7 @@ export const NETWORK_COLUMNS: readonly Column<NetworkSummary>[] = [
     value: ({ options }) => (options?.length ? printable(options.join(' ')) : undefined),
   },
 ];
-/** Scripts may rely on the order of the lines of `inspect`, so newer options follow those of 0.6.0. */
+/** Scripts may rely on the order of the lines of `inspect`, so a new option comes last. */
 const INSPECT_ORDER = new Set<OptionKey>(['routed', 'mesh', 'discovery', 'policy', ...OPTION_KEYS]);
 const VERBS = ['ls', 'create', 'inspect', 'update', 'attach', 'detach', 'ranges', 'reclaim', 'rm'];
 

@@ -101,7 +101,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
     this.tracking = new NetworkTracking(context);
     this.predecessors = new Predecessors(context);
     this.creation = new NetworkCreation(context, this.predecessors);
-    this.updates = new NetworkUpdates(context, this.predecessors, this.uses);
+    this.updates = new NetworkUpdates(context, this.predecessors);
     this.removal = new NetworkRemover(context, this.uses);
 
     this.#timer.step();

@@ -3,8 +3,7 @@
  * encrypted networks may reach the outside machines that have such addresses (cluster-subnets.ts).
  *
  * Workers and hosts with `networks: []` get no records of that network, so each host announces with a
- * capability bit that it has nothing there. That bit is remembered for absent hosts (stored-uses.ts). A host
- * of an earlier release lacks it, and counts as a user.
+ * capability bit that it has nothing there. That bit is remembered for absent hosts (stored-uses.ts).
  */
 import { cidrContains } from '../../../../proto/prefix.ts';
 import { CAPABILITY } from '../../../../proto/swim/meta.ts';

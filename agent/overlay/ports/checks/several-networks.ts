@@ -62,7 +62,7 @@ function mayFailToStart(endpoint: Endpoint, network: MeshNetwork, mesh: MeshFact
   ];
 }
 
-/** The network has got its option after the container has started, or an earlier release has started it. */
+/** The network has got its option after the container has started. */
 function stillLocal(
   endpoint: Endpoint,
   siblings: readonly Endpoint[],

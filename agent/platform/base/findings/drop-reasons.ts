@@ -57,7 +57,6 @@ export const DROP_REASONS: Readonly<Record<string, string>> = {
   "policy-in": "The receiving container's policy does not allow the connection. `overlayd flows --denied` lists such connections.",
   "policy-out": "The policy of the container that opens the connection does not allow it. `overlayd flows --denied` lists such connections.",
   "policy-pending": "The container's rules are not known yet. This is normal for a moment while it starts. If it lasts, `overlayd doctor` names the cause, such as a misspelt rule.",
-  "policy-old-host": "The connection comes from a host whose release enforces no policy, and the network's mode is `deny`. Upgrade that host.",
   "policy-spoofed": "A packet from this host or from outside has the source address of a container on a network that enforces policy.",
   "router-unencrypted": "The network is not encrypted, and a port-translating router lies between the two hosts. Run `overlayd networks update NAME --encrypted`.",
   "backlog-full": "A container sends faster than this host's daemon can forward, and its queue in the daemon is full. TCP slows down in response. Other containers have their own queues.",

@@ -245,7 +245,7 @@ export class Resolver {
       await networks.remove(own.id, { force: false }).catch(() => undefined);
   }
 
-  /** Earlier versions don't know the label, so it refuses nothing. */
+  /** Existing Docker networks may have the label without the option, so the label refuses nothing. */
   #reportNotRouted({ hasRoutedLabel }: NetworkRecord, definition: NetworkDefinition): void {
     if (hasRoutedLabel !== true || optionOf(definition, 'routed')) return;
     this.#deps.log.warn(

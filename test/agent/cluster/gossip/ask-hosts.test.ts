@@ -4,8 +4,8 @@ import { askHosts } from '../../../../agent/cluster/gossip/ask-hosts.ts';
 
 void tap.test('each host is asked once, and has an answer or the reason for none', async (t) => {
   const asked: string[] = [];
-  const { answers, unanswered } = await askHosts(['up', 'silent', 'old', 'down', 'up'], {
-    stateOf: (host) => (host === 'old' ? 'older-version' : host === 'down' ? 'host-down' : 'answers'),
+  const { answers, unanswered } = await askHosts(['up', 'silent', 'down', 'up'], {
+    stateOf: (host) => (host === 'down' ? 'host-down' : 'answers'),
     ask: async (host) => (asked.push(host) && host === 'silent' ? undefined : 7),
   });
   t.strictSame(asked, ['up', 'silent']);
@@ -14,7 +14,6 @@ void tap.test('each host is asked once, and has an answer or the reason for none
     [...unanswered],
     [
       ['down', 'host-down'],
-      ['old', 'older-version'],
       ['silent', 'no-answer'],
     ],
   );

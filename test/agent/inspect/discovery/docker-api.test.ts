@@ -239,7 +239,7 @@ await tap.test('a request that the API cannot follow gets the reason', async (t)
     t.match(await client.ask(path), { status: 400, text: reason }, path.slice(0, 80));
 });
 
-await tap.test('the API ignores the invalid parameters that version 0.6.0 ignored', async (t) => {
+await tap.test('the API ignores an invalid limit, and unknown filters of events and networks', async (t) => {
   const { scene, socket, client } = await serve(t);
   scene.add('one', 'a');
   const tooMany = queryOf({ label: Array.from({ length: 65 }, () => 'a') });

@@ -46,7 +46,6 @@ function open(t: Test, scene: Scene) {
         endpoints: scene.endpoints.values(),
         view,
         isWorker: (host) => host >= 'w',
-        isOlder: (host) => host === 'old',
       }).map(({ severity, what }) => `${severity}: ${what.replace(/.*?because /, '')}`),
   };
 }
@@ -192,14 +191,12 @@ await tap.test("a worker's containers count only with discovery=all", async (t) 
   scene.add('thief', 'w', { id: 'id_one', labels: { route: 'mine' } });
   scene.add('one', 'a');
   scene.add('job', 'w');
-  scene.add('legacy', 'old');
   scene.add('task', 'a');
-  for (const name of ['legacy', 'task']) Reflect.deleteProperty(scene.endpoints.get(name)!, 'digest');
+  Reflect.deleteProperty(scene.endpoints.get('task')!, 'digest');
   const { list, doctor } = open(t, scene);
   t.strictSame([await list(), scene.asked], ['one', ['a']]);
   t.match(doctor(), [
     'info: their hosts are workers: job on w, thief on w',
-    'warn: their hosts run an older version of overlayd: legacy on old',
     /^info: overlayd has not read their labels.*: task on a$/,
   ]);
   scene.network = { ...scene.network, labels: { 'overlayd.discovery': 'all' } };

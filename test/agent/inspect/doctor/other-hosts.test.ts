@@ -65,7 +65,6 @@ void tap.test('a host without a valid response is never taken for a healthy one'
   const { asker } = cluster(
     {
       silent: 'silent',
-      old: 'silent',
       down: 'silent',
       ended: 'silent',
       empty: { response: {} },
@@ -75,8 +74,7 @@ void tap.test('a host without a valid response is never taken for a healthy one'
       healthy: async () => [],
     },
     {
-      stateOf: (host) =>
-        host === 'old' ? 'older-version' : /down|ended/.test(host) ? 'host-down' : 'answers',
+      stateOf: (host) => (/down|ended/.test(host) ? 'host-down' : 'answers'),
       isEphemeral: (host) => host === 'ended',
     },
   );
@@ -92,7 +90,6 @@ void tap.test('a host without a valid response is never taken for a healthy one'
       'warn down: it is down, or cannot be reached',
       'warn empty,fatal,huge,long,silent: it sent no valid response in time',
       'info ended: it is down, or cannot be reached',
-      'warn old: it runs an older version of overlayd',
     ],
   );
 });

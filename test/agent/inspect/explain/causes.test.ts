@@ -87,8 +87,11 @@ async function explain(
         { destination: '::/0', hosts: ['d', 'c'] },
       ],
       adviceOn: (network: typeof NETWORK, host: string) => {
-        const networks = { hosts: { names: () => ['c', 'd'] } } as never;
-        return obstacleAdvice(networks, network, host, host === 'c' ? 'down' : 'too-old');
+        const networks = {
+          hosts: { names: () => ['c', 'd'] },
+          definitions: { role: { advice: (command: string) => command } },
+        } as never;
+        return obstacleAdvice(networks, network, host, host === 'c' ? 'down' : 'not-granted');
       },
     },
     endpoints: { list: () => [] },
@@ -193,8 +196,8 @@ void t.test('the obstacle of each egress host, also while the core still uses on
     test.match((await explain('client', 'fd02::7', outcome)).legs, [
       {
         cause: 'no-egress-host',
-        detail: 'd runs a release without egress hosts. c is down.',
-        fix: 'Upgrade overlayd on d.',
+        detail: 'd may not use the network. c is down.',
+        fix: /peers demote d --add-networks/,
       },
     ]);
   test.match((await explain('client', 'ff05::1')).legs, [{ cause: 'not-a-host' }]);

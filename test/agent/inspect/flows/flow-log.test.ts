@@ -292,6 +292,20 @@ void tap.test(
   },
 );
 
+void tap.test('a stored log opens whole although a line has a cause that no verdict gets', async (t) => {
+  const directory = t.testdir();
+  const lines = [
+    line('in', web, db, { verdict: 'denied', cause: 'old-host' }, { port: 1 }),
+    line('in', web, db, DENIED, { port: 2 }),
+  ].map((each) => ({ ...each, firstMs: Date.now(), lastMs: Date.now() }));
+  writeFileSync(join(directory, 'flows.json'), JSON.stringify({ version: 1, lines, losses: [] }));
+
+  const restored = recorderIn(directory);
+  t.strictSame(restored.logged, []);
+  t.same(restored.lines(), lines);
+  restored.recorder.close();
+});
+
 void tap.test('a damaged file is reported, and replaced', async (t) => {
   const directory = t.testdir();
   const badTime = { version: 1, lines: [line('in', web, db, DENIED, { lastMs: 2 ** 52 })], losses: [] };

@@ -101,7 +101,6 @@ function cluster() {
     busy: {},
     garbled: { rows: [7], lost: 0, nowMs: 0 },
     looping: { rows: [], next: 0, lost: 0, nowMs: 0 },
-    old: { rows: [], lost: 5, nowMs: 0 },
     late: { rows: [], lost: 0, nowMs: Date.now() - 3_600_000 },
   };
   const losses = [{ network: 'blue', count: 4 }];
@@ -142,10 +141,10 @@ void tap.test('a large log arrives whole, in pages', async (t) => {
   t.equal(failed.size, 0);
 });
 
-void tap.test('losses are summed by network, and an older host reports only its total', async (t) => {
-  const { hosts, failed } = await cluster().collect(['large', 'second', 'old']);
+void tap.test('losses are summed by network', async (t) => {
+  const { hosts, failed } = await cluster().collect(['large', 'second']);
   t.strictSame(lossesOf(hosts), [{ network: 'blue', count: 8 }]);
-  t.strictSame([hosts.reduce((sum, { lost }) => sum + lost, 0), failed.size], [13, 0]);
+  t.strictSame([hosts.reduce((sum, { lost }) => sum + lost, 0), failed.size], [8, 0]);
 });
 
 void tap.test('each host whose rows are missing is named', async (t) => {

@@ -17,7 +17,7 @@ async function suggested(
   lines: Line[],
   containers: ContainerPolicy[] = [],
   withEgress = false,
-  stored: Pick<SuggestInput, 'entries' | 'declined' | 'hostsWithoutDnsRules'> = {},
+  stored: Pick<SuggestInput, 'entries' | 'declined'> = {},
 ): Promise<Suggestion> {
   const flows = await mergeLines(lines, new Set(['blue']));
   return {
@@ -321,11 +321,4 @@ void tap.test('too many names become their class, unless a wildcard allows them'
     'dns:*.lan.test:443 dns:db.lan.test:443',
     'a wildcard allows no private address',
   );
-});
-
-void tap.test('no dns: rule is suggested while a host could not read it', async (t) => {
-  const lines = [reach(named('a.test')), QUERY];
-  const suggestion = await suggested(lines, [], true, { hostsWithoutDnsRules: ['old'] });
-  t.equal(rulesOf(suggestion)['api']?.[1], '192.168.1.1:53/udp 203.0.113.7:443');
-  t.match(suggestion.warnings[0], /on old cannot read stored dns: rules/);
 });

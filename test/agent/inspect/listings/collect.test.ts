@@ -53,8 +53,7 @@ function cluster(
     log,
   });
   const source: Source<Row> = {
-    stateOf: (host) =>
-      host.startsWith('old') ? 'older-version' : host.startsWith('down') ? 'host-down' : 'answers',
+    stateOf: (host) => (host.startsWith('down') ? 'host-down' : 'answers'),
     ask: (host, vnis, timeoutMs) => {
       requests.push(host);
       if (host.startsWith('silent')) return Promise.resolve(undefined);
@@ -79,11 +78,11 @@ void tap.test('a network of 5,000 hosts takes one request, and networks share re
 
 void tap.test('another host answers in place of one that cannot; otherwise the gap is named', async (t) => {
   const networks = [
-    network(1, use('down1'), use('old1'), use('silent1'), use('h1')),
-    network(2, use('old1', { endpoints: 3, names: ['web 10.55.0.2'] })),
+    network(1, use('down1'), use('silent1'), use('h1')),
+    network(2, use('down1', { endpoints: 3, names: ['web 10.55.0.2'] })),
     network(3, use('silent1')),
     network(4, use('down1')),
-    network(5, use('old1', { endpoints: 0 })),
+    network(5, use('down1', { endpoints: 0 })),
   ];
   const { source, requests } = cluster(networks);
   const { rows, missing } = await collect(networks, source);
@@ -91,9 +90,9 @@ void tap.test('another host answers in place of one that cannot; otherwise the g
   t.strictSame(requests, ['silent1', 'h1']);
   t.strictSame(
     missing.map(({ network: name, reason }) => `${name} ${reason}`),
-    ['n2 older-version', 'n3 no-answer', 'n4 host-down'],
+    ['n2 host-down', 'n3 no-answer', 'n4 host-down'],
   );
-  t.match(missing[0]?.message, /"n2" on old1 \(web 10\.55\.0\.2, and 2 more\) are not listed.*older version/);
+  t.match(missing[0]?.message, /"n2" on down1 \(web 10\.55\.0\.2, and 2 more\) are not listed.*are down/);
   t.match(downHosts(network(6, use('h1'), use('h2', { away: true }))), [
     { message: /"n6" on h2 are not listed/ },
   ]);

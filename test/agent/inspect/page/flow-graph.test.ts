@@ -154,18 +154,14 @@ void tap.test('a map reports the lost verdicts of its own network', async (t) =>
     { network: 'shop', count: 3 },
     { network: 'data', count: 4 },
   ];
-  const shown = (query: string, total = 7) => {
-    const { lost, lostOn } = lostOf(
-      { lost: total, losses },
-      mapFilterOf(new URLSearchParams(`map&${query}`))!,
-    );
+  const shown = (query: string) => {
+    const { lost, lostOn } = lostOf({ losses }, mapFilterOf(new URLSearchParams(`map&${query}`))!);
     return [lost, ...lostOn.first];
   };
   t.strictSame(shown(''), [7, 'data', 'shop']);
   t.strictSame(shown('network=shop'), [3, 'shop']);
   t.strictSame(shown('focus=db@data'), [4, 'data']);
   t.strictSame(shown('network=quiet'), [0]);
-  t.strictSame(shown('network=shop', 9), [5], 'the losses of an older host count on every map');
 });
 
 void tap.test('a fix has the rules of the label, and those that any container lacks', async (t) => {

@@ -131,7 +131,12 @@ function hostOf(self: Name, scene: Scene = {}) {
     meshNetworks: () => (scene.hasMeshPort === true ? ['overlay'] : []),
     egressHostsOf: () => scene.egressHosts ?? [],
     networks: () => [network],
-    dataplane: { counters: () => ({ counters: {}, drops }), ioDescription: 'batch', fdb: () => [] },
+    dataplane: {
+      counters: () => ({ counters: {}, drops }),
+      ioDescription: 'batch',
+      hasUring: false,
+      fdb: () => [],
+    },
     state: { records: () => [] },
     definitions: { resolution: { networks: [], apart: [] } },
     downHosts: { list: () => [] },
@@ -141,10 +146,10 @@ function hostOf(self: Name, scene: Scene = {}) {
     admitted: () => undefined,
     isEncrypting: () => false,
     notReady: () => undefined,
-    fastPath: () => undefined,
+    fastPath: () => ({ mode: 'off', wanted: 'off', reason: 'as configured', entries: 0, frames: 0 }),
     cluster: () => ({ access: 'closed' }),
     gossipEncryption: () => undefined,
-    identity: () => ({}),
+    identity: () => ({ identity: '5be1000000000003' }),
   };
   const feature = new StatusFeature(parts as unknown as StatusFeatureOptions);
   feature.close();
@@ -306,7 +311,7 @@ void t.test('the doctor does not blame a data port that it has seen open', async
     { cure: /^This path has worked before/ },
   ]);
   test.match(await hostOf('nas', { echoes: { pi: 'silent' } }).causes(), [
-    { cure: /^Run "overlayd peers -o wide" on pi/ },
+    { cure: /^Open UDP 4789 to 192.168.1.11 / },
   ]);
 });
 

@@ -22,7 +22,6 @@ function open(t: Test, list: string, hostIps: readonly string[] = []) {
     roster: [] as object[],
     peers: { a: { peer: 1 }, b: { peer: 2 } } as Record<string, object>,
     denied: '',
-    old: '',
   };
   const feature = new EgressHostsFeature({
     running: { now: { nodeName: 'self', sharedLans: [] } },
@@ -34,7 +33,6 @@ function open(t: Test, list: string, hostIps: readonly string[] = []) {
         role: { mayUse: (_: string, host: string) => host !== facts.denied },
       },
       joined: { changed: new Signal(), list: () => facts.joined, passive: () => [] },
-      hosts: { capabilitiesOf: (host: string) => (host === facts.old ? 0 : undefined) },
       previousLabels: new Map([['id', networkWith(list).labels]]),
     },
     gossip: {
@@ -74,9 +72,9 @@ void tap.test('the first usable host applies', async (t) => {
   const roster = (state: string, ageMs: number) => [{ name: 'a', state, sinceMs: NOW_MS - ageMs }];
   t.equal(after({}), 1);
   t.equal(after({ denied: 'a' }), 2);
-  t.equal(after({ old: 'b' }), 'unreachable');
+  t.equal(after({ alive: ['a'], roster: [] }), 'unreachable');
   t.equal(
-    after({ denied: '', old: '', alive: ['b'], roster: roster('down', 14_000) }),
+    after({ denied: '', alive: ['b'], roster: roster('down', 14_000) }),
     1,
     'a restart causes no switch',
   );

@@ -94,15 +94,11 @@ void t.test('only the same list keeps the protection', async (test) => {
 
 void t.test('a list that cannot take effect is refused', async (test) => {
   const known: Record<string, number | undefined> = {
-    server: CAPABILITY.egressHosts,
-    old: 0,
+    server: 0,
     unseen: undefined,
   };
   const hosts = { names: () => Object.keys(known), capabilitiesOf: (host: string) => known[host] };
-  const check =
-    (network: ReturnType<typeof via>, ...attached: string[]) =>
-    () =>
-      checkEgressHosts(network, attached, hosts);
+  const check = (network: ReturnType<typeof via>) => () => checkEgressHosts(network, hosts);
   const refuses = (run: () => unknown, message: RegExp) =>
     test.throws(run, { code: 'OVL_EGRESS_OBSTACLE', exitCode: 2, message });
   const list = 'internet@server';
@@ -110,12 +106,10 @@ void t.test('a list that cannot take effect is refused', async (test) => {
   refuses(() => specOf(via(list, { 'overlayd.host-gateway': 'false' })), /not its gateway/);
   refuses(check(via(list, { 'overlayd.masquerade': 'false' })), /needs NAT/);
   refuses(check(via(`${list}+internet@sever`)), /no member "sever".*server/);
-  refuses(check(via(`${list}+internet@old`)), /on old would ignore/);
-  refuses(check(via(list), 'old'), /on old would ignore/);
-  test.doesNotThrow(check(via('none'), 'old'));
-  test.doesNotThrow(check(via('internet@unseen'), 'server'));
+  test.doesNotThrow(check(via('none')));
+  test.doesNotThrow(check(via('internet@unseen')));
   const pods = check({ ...via(list), name: POD_NETWORK });
   test.doesNotThrow(pods, 'the name is an ordinary one without Nodes');
-  known['node'] = CAPABILITY.node | CAPABILITY.egressHosts;
+  known['node'] = CAPABILITY.node;
   refuses(pods, /ClusterIPs/);
 });

@@ -1,8 +1,6 @@
 /** What the policy feature tells the data path about forged addresses, and when it refuses a mode. */
 import t from 'tap';
 import type { Test } from 'tap';
-import { Obstacles } from '../../../../agent/commands/obstacles.ts';
-import { NetworkHosts } from '../../../../agent/overlay/networks/definitions/network-hosts.ts';
 import { PolicyFeature } from '../../../../agent/overlay/policy/feature.ts';
 import type { PolicyOptions } from '../../../../agent/overlay/policy/feature.ts';
 import { Hosts } from '../../../../agent/overlay/policy/hosts.ts';
@@ -12,14 +10,13 @@ import type { SetsOptions } from '../../../../agent/overlay/policy/sets.ts';
 import { Signal } from '../../../../agent/platform/base/signal.ts';
 import { setKey } from '../../../../proto/policy/compile.ts';
 import { THIS_HOST } from '../../../../proto/policy/declared.ts';
-import type { PolicyMode } from '../../../../proto/policy/declared.ts';
 import { encodeNames } from '../../../../proto/policy/names-record.ts';
 import { HOST_LINK_FORBIDDEN } from '../../../../proto/policy/rows.ts';
 import type { SetMember } from '../../../../proto/policy/rows.ts';
-import { NO_STORED_RULES, StoredRules } from '../../../../proto/policy/stored-rules.ts';
+import { NO_STORED_RULES } from '../../../../proto/policy/stored-rules.ts';
 import { TABLE } from '../../../../proto/state/interface.ts';
 import { macKey } from '../../../../proto/state/values/mac.ts';
-import { CAPABILITY, encodeMeta } from '../../../../proto/swim/meta.ts';
+import { encodeMeta } from '../../../../proto/swim/meta.ts';
 import { recordingLog } from '../../recording-log.ts';
 import { directoryOf, localHost } from '../networks/local-host.ts';
 
@@ -34,37 +31,21 @@ async function start(test: Test) {
     setMembers: (key: string, list: readonly SetMember[]) => void members.set(key, list),
     addMembers: () => undefined,
     setPort: () => undefined,
-    setOldHosts: () => undefined,
     applied: async () => undefined,
     verdicts: new Signal(),
     flushVerdicts: () => undefined,
   };
-  const b: { capabilities: number } = { capabilities: CAPABILITY.policy };
   const swim = {
     self: { name: 'a' },
     member: () => undefined,
     members: () => {
-      const meta = encodeMeta({ stateProtocolMin: 1, stateProtocolMax: 2, epoch: 1n, ...b });
+      const meta = encodeMeta({ stateProtocolMin: 1, stateProtocolMax: 2, epoch: 1n });
       return [{ name: 'b', addr: { ip: '192.0.2.2', port: 7946 }, state: 'alive', meta }];
     },
   };
   const changed = { records: new Signal(), members: new Signal() };
   const policyNetworks = new PolicyNetworks(definitions, { get: () => undefined, gapOf: () => undefined });
   const stored = { entries: [] as object[], rules: NO_STORED_RULES };
-  host.state.interested = () => ['b'];
-  const networkHosts = new NetworkHosts({
-    self: 'a',
-    definitions,
-    state: host.state,
-    hosts: { names: () => ['a'], capabilitiesOf: (name) => (name === 'b' ? b.capabilities : undefined) },
-  });
-  const obstacles = new Obstacles({
-    definitions,
-    networkHosts,
-    rules: { get: () => stored as never },
-    reports: { collect: async () => new Map() },
-  });
-  const checkMode = (mode: PolicyMode) => obstacles.checkMode(definitions.mustResolve('shop'), mode);
 
   const feature = new PolicyFeature({
     ...host,
@@ -72,7 +53,7 @@ async function start(test: Test) {
     lookupsFile: `${stateDir}/overlayd.lookups`,
     policyNetworks,
     rules: { get: () => stored, changed: new Signal() },
-    networks: { ...host, networkHosts },
+    networks: host,
     gossip: { changed },
     hosts: new Hosts({
       swim,
@@ -94,10 +75,6 @@ async function start(test: Test) {
     policy,
     members,
     feature,
-    b,
-    stored,
-    obstacles,
-    checkMode,
   };
 }
 
@@ -201,51 +178,4 @@ void t.test('a Compose project has a name only if one of its services is called 
     host.reconciler.addressChanged.emit({ vni: shop.vni, ip: `10.43.0.${mac + 2}` });
   }
   test.strictSame(feature.projectsWith('shop', 'api'), ['blog', 'shop']);
-});
-
-void t.test('a network gets no mode while an attached host enforces no policy', async (test) => {
-  const { checkMode, b } = await start(test);
-  b.capabilities = 0;
-  for (const mode of ['audit', 'labels', 'deny'] as const)
-    await test.rejects(checkMode(mode), {
-      code: 'OVL_POLICY_OBSTACLE',
-      message: /the release of overlayd on b enforces no policy/,
-    });
-  await test.resolves(checkMode('off'));
-
-  b.capabilities = CAPABILITY.policy;
-  await test.resolves(checkMode('deny'), 'the host was upgraded');
-});
-
-void t.test('a host that would ignore the stored rules is an obstacle', async (test) => {
-  const { feature, definitions, b, stored, obstacles, checkMode } = await start(test);
-  const obstacle = { code: 'OVL_POLICY_OBSTACLE', message: /on b would ignore the stored rules/ };
-  test.throws(() => obstacles.checkStoredRules(definitions.mustResolve('shop'), stored.rules), obstacle);
-  test.strictSame(feature.hostsIgnoringRules('shop'), [], 'the network has no rules yet');
-
-  stored.entries.push({ name: 'db', allow: '' });
-  await test.rejects(checkMode('deny'), obstacle);
-  test.strictSame(feature.hostsIgnoringRules('shop'), ['b']);
-
-  b.capabilities |= CAPABILITY.storedRules;
-  await test.resolves(checkMode('deny'), 'the host was upgraded');
-});
-
-void t.test('a host that cannot read stored dns: rules is an obstacle', async (test) => {
-  const { feature, definitions, b, stored, obstacles, checkMode } = await start(test);
-  const check = () => obstacles.checkStoredRules(definitions.mustResolve('shop'), stored.rules);
-  const obstacle = { code: 'OVL_POLICY_OBSTACLE', message: /on b cannot read the stored dns: rules/ };
-  b.capabilities |= CAPABILITY.storedRules;
-  stored.entries.push({ name: 'job' });
-  stored.rules = new StoredRules([{ name: 'job', allowOut: 'dns:53/udp' }]);
-  test.doesNotThrow(check, 'the rule names a container');
-  test.strictSame(feature.hostsWithoutDnsRules('shop'), []);
-
-  stored.rules = new StoredRules([{ name: 'job', allowOut: 'db:5432, dns:git.example.com:22' }]);
-  test.throws(check, obstacle);
-  await test.rejects(checkMode('deny'), obstacle);
-  test.strictSame(feature.hostsWithoutDnsRules('shop'), ['b']);
-
-  b.capabilities |= CAPABILITY.dnsRules;
-  test.doesNotThrow(check, 'the host was upgraded');
 });

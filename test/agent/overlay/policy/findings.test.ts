@@ -16,7 +16,7 @@ import type { PolicyMode } from '../../../../proto/policy/declared.ts';
 import { containerEndpoint } from '../../endpoint-source.ts';
 import { recordingLog } from '../../recording-log.ts';
 
-function setUp(t: Test, mode: PolicyMode, more: Partial<PolicyReportOptions> = {}, oldHosts: string[] = []) {
+function setUp(t: Test, mode: PolicyMode, more: Partial<PolicyReportOptions> = {}) {
   const network = { id: 'blue', name: 'blue', vni: 1, mode, subnets: [], gateways: [] };
   const endpoints = new Map<string, Endpoint>();
   const list = (): PolicedEndpoint[] =>
@@ -37,7 +37,7 @@ function setUp(t: Test, mode: PolicyMode, more: Partial<PolicyReportOptions> = {
   const changed = new Signal();
   const { log, lines } = recordingLog();
   const clock = { ms: 0 };
-  const cluster: { entryForAll?: { oldHosts: string[] } } = {};
+  const cluster = { hasEntryForAll: false };
   const report = new PolicyReport({
     policy: {
       changed,
@@ -45,11 +45,8 @@ function setUp(t: Test, mode: PolicyMode, more: Partial<PolicyReportOptions> = {
       get: (id) => list().find(({ endpoint }) => endpoint.id === id),
       onPort: (port) => list()[port],
       matches: ({ text }) => Number(text.startsWith('shop.web')),
-      hostsIgnoringRules: () => [],
-      hostsWithoutDnsRules: () => [],
-      entryForAll: () => cluster.entryForAll,
+      hasEntryForAll: () => cluster.hasEntryForAll,
       projectsWith: (_, name) => (name === 'api' ? ['blog', 'shop'] : ['shop']),
-      oldHosts: () => oldHosts,
       closedTaps: () => [],
     },
     endpoints: { list: () => [...endpoints.values()] },
@@ -145,18 +142,15 @@ void tap.test('rules that do not apply to some or all traffic are reported', asy
   ]);
 });
 
-void tap.test('released hosts, a missing isolation table and exceeded limits are errors', async (t) => {
+void tap.test('a missing isolation table and exceeded limits are errors', async (t) => {
   const problems = () =>
     [
       { port: 0, cause: 'host-full' },
       { set: 'web', cause: 'host-full', missing: 3 },
     ] as const;
-  const { report, set, texts } = setUp(t, 'deny', { isIsolated: () => false, problems }, ['h3']);
+  const { report, set, texts } = setUp(t, 'deny', { isIsolated: () => false, problems });
   set('db', { policy: { names: {} } });
-  t.match(texts(), [
-    /^error: host "h3" runs a version without network policy/,
-    /^error: .* table "inet overlayd"/,
-  ]);
+  t.match(texts(), [/^error: .* table "inet overlayd"/]);
   t.match(report.limits(), [
     { severity: 'error', what: /"db" is closed, because .* more than 65536 rules/ },
     { severity: 'error', what: /more than 262144 addresses/ },
@@ -212,10 +206,10 @@ void tap.test('an egress rule that may lack "dns:" is noted once the records hav
   t.equal(report.findings()[0]?.cure, 'If you mean a DNS name, write "dns:api.example.com:443".');
 });
 
-void tap.test('the pods and the hosts that the entry * does not confine are errors', async (t) => {
+void tap.test('the pods that the entry * does not confine are errors', async (t) => {
   const { set, texts, cluster } = setUp(t, 'labels');
   set('pod', { runtime: 'kubernetes', policy: { names: { pod: ['uid'] } } });
   t.strictSame(texts(), []);
-  cluster.entryForAll = { oldHosts: ['b'] };
-  t.match(texts(), [/^error: host "b" runs a version that cannot apply/, /^error: .* its Kubernetes pods$/]);
+  cluster.hasEntryForAll = true;
+  t.match(texts(), [/^error: .* its Kubernetes pods$/]);
 });

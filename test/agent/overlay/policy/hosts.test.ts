@@ -2,7 +2,7 @@ import t from 'tap';
 import { Hosts } from '../../../../agent/overlay/policy/hosts.ts';
 import { Signal } from '../../../../agent/platform/base/signal.ts';
 import { SeededRng, below } from '../../../../proto/rng.ts';
-import { CAPABILITY, encodeMeta } from '../../../../proto/swim/meta.ts';
+import { encodeMeta } from '../../../../proto/swim/meta.ts';
 import { testSeed } from '../../../seed.ts';
 
 function cluster() {
@@ -22,11 +22,11 @@ function cluster() {
       },
     },
     known: { hosts: [] },
-    view: { vteps: () => vteps, peerRows: () => vteps.values() },
+    view: { vteps: () => vteps },
   } as never;
-  const set = (name: string, peer: number, state = 'alive', capabilities: number = CAPABILITY.policy) => {
+  const set = (name: string, peer: number, state = 'alive') => {
     const ip = `192.0.2.${peer}`;
-    const meta = encodeMeta({ stateProtocolMin: 1, stateProtocolMax: 1, epoch: 1n, capabilities });
+    const meta = encodeMeta({ stateProtocolMin: 1, stateProtocolMax: 1, epoch: 1n });
     members.set(name, { name, addr: { ip }, meta, state });
     const vtep = { ip, announcedIp: ip, peer };
     if (state === 'left') vteps.delete(name);
@@ -43,7 +43,6 @@ void t.test('a join, a death and a return list no members', async (test) => {
     test.strictSame(hosts.update(set('a', 1, state)), {
       addresses: false,
       peers: false,
-      capabilities: false,
     });
   test.equal(listings.count, 0);
 });
@@ -51,10 +50,10 @@ void t.test('a join, a death and a return list no members', async (test) => {
 void t.test('reading the changed hosts gives the same result as reading all', async (test) => {
   const { hosts, reference, set } = cluster();
   const rng = new SeededRng(testSeed());
-  const factsOf = (each: Hosts) => [Object.fromEntries(each.addresses), each.oldPeers(), each.ownerOf('h0')];
+  const factsOf = (each: Hosts) => [Object.fromEntries(each.addresses), each.ownerOf('h0')];
   for (let step = 0; step < 200; step++) {
     const state = ['alive', 'dead', 'left'][below(rng, 3)];
-    hosts.update(set(`h${below(rng, 4)}`, 1 + below(rng, 6), state, below(rng, 2) * CAPABILITY.policy));
+    hosts.update(set(`h${below(rng, 4)}`, 1 + below(rng, 6), state));
     reference.update();
     if (!test.strictSame(factsOf(hosts), factsOf(reference), `step ${step}`)) return;
   }

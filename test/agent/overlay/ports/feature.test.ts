@@ -76,7 +76,6 @@ function setUp(
     hostSources: () => ({ networks: [] }),
     hasHostLink,
     hasHairpin: false,
-    upgrade: { copiesMeshRules: false, path: '' },
     log,
     ...more,
   });

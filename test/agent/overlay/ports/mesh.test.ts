@@ -72,7 +72,7 @@ void t.test('without the option mesh, only the port of a service opens, also on 
   }
 });
 
-void t.test('a port that 0.5.0 has published depends on the option mesh', async (sub) => {
+void t.test('a stored port that is not standalone depends on the option mesh', async (sub) => {
   const value = { isClosed: false, atMs: 1, port: 80, name: 'web', by: 'a' };
   const records = [value, { ...value, isStandalone: true as const }].map((each, hostPort) => {
     return { ...decodeServicePort(encodeServicePort(each)), network: 'id', protocol: 6, hostPort };

@@ -183,6 +183,7 @@ export function routesOf(view: FakeView, flows = fakeFlows([])): Route[] {
         dryRun: false,
         changes: [],
         denied: [],
+        opened: [],
         unconfirmed: [],
         warnings: [],
         missing: [],

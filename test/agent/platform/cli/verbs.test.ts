@@ -282,8 +282,8 @@ void tap.test('exit codes', async (t) => {
   }
   for (const [reason, says] of [
     ['alone', /not ready\n[^]*not ready  no other host has been found yet\./],
-    ['left', /not ready  it has left the cluster, .*Rejoin with "overlayd join ADDR", .*\.\ngossip/],
-    ['revoked', /, not ready\n(REVOKED .*\n)?gossip/],
+    ['left', /not ready  it has left the cluster, .*Rejoin with "overlayd join ADDR", .*\.\ncluster/],
+    ['revoked', /, not ready\n(REVOKED .*\n)?cluster/],
   ] as const) {
     daemon.view.notReadyBy = reason;
     t.match(await here('status'), { status: 1, stdout: says }, `status of a degraded daemon: ${reason}`);

@@ -138,27 +138,6 @@ void tap.test('an ADD whose response was lost is marked as a retry', async (t) =
   t.strictSame(args.map(isRetry), [false, true]);
 });
 
-void tap.test('an ADD with rules has an argument that a released daemon refuses', async (t) => {
-  const { socket, call } = install(t);
-  let args = '';
-  const server = createServer((request, response) => {
-    void readText(request).then((body) => {
-      args = body.split('\0')[4]!;
-      response.end('{"exitCode":0}');
-    });
-  }).listen(socket);
-  t.teardown(() => void server.close());
-  // Every released daemon refuses an argument that is not KEY=VALUE.
-  const isRefused = async (verb: string, CNI_ARGS: string): Promise<boolean> => {
-    await call(withEnv(cniCall(verb, 'a', '/b'), { CNI_ARGS }));
-    return args.split(';').some((each) => !each.includes('='));
-  };
-  for (const each of ['ALLOW=web', 'A=1;ALLOW_OUT=', 'A=1; allow-out=db'])
-    t.ok(await isRefused('ADD', each), each);
-  t.notOk(await isRefused('ADD', 'NAME=ALLOW;DISALLOW=1;ALLOWED=1'));
-  t.notOk(await isRefused('DEL', 'ALLOW=web'));
-});
-
 void tap.test('a call waits longer while systemd is starting the daemon', async (t) => {
   const { root, call } = install(t);
   const waits = join(root, 'waits');

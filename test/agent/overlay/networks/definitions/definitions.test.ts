@@ -213,7 +213,6 @@ void t.test('the use of an absent host prevents a new subnet, and its shared TAP
   const obstacles = new Obstacles({
     definitions,
     networkHosts: new NetworkHosts({ self: 'a', definitions, state, hosts }),
-    rules: { get: () => undefined },
     reports: { collect: async () => new Map() },
   });
   await test.rejects(obstacles.checkMode(definitions.mustResolve('blue'), 'deny'), {

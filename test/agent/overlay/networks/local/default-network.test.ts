@@ -7,7 +7,7 @@ import type { DefaultNetworkOptions } from '../../../../../agent/overlay/network
 import { Signal } from '../../../../../agent/platform/base/signal.ts';
 import { CAPABILITY } from '../../../../../proto/swim/meta.ts';
 
-const { defaultNetworkUnused: UNUSED, starting: STARTING, egressHosts: OLDER } = CAPABILITY;
+const { defaultNetworkUnused: UNUSED, starting: STARTING } = CAPABILITY;
 
 function open(t: Test, others: Record<string, number | undefined>) {
   mock.timers.enable({ apis: ['setInterval'] });
@@ -49,10 +49,10 @@ void tap.test('an unknown host neither opens nor hides the subnet', async (t) =>
   t.ok(isUnusedLater(), 'a restart and a join interrupt no connection');
 });
 
-void tap.test('a user or a host of an earlier release hides the subnet at once', async (t) => {
+void tap.test('a user hides the subnet at once', async (t) => {
   const { use, facts, addressChanged, set, isUnusedLater } = open(t, { a: UNUSED });
   t.ok(use.isUnused, 'the stored knowledge counts from the start');
-  set('b', OLDER);
+  set('b', 0);
   t.notOk(use.isUnused);
   set('b', UNUSED);
   t.ok(isUnusedLater());

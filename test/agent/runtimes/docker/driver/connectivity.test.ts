@@ -69,7 +69,7 @@ void tap.test('a routed network, by option or label, also as docker-drouter has 
   t.strictSame(
     said.map(({ fields }) => fields['network']),
     ['inner', 'plain'],
-    'a label alone refuses nothing that earlier versions take',
+    'a label alone refuses nothing',
   );
 });
 
