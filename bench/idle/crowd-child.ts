@@ -18,7 +18,7 @@ import { encodeEndpoint } from '../../proto/state/values/endpoint.ts';
 import { encodeInterest, interestKey } from '../../proto/state/values/interest.ts';
 import { macKey } from '../../proto/state/values/mac.ts';
 import { encodeVtep, vtepKey } from '../../proto/state/values/vtep.ts';
-import { CAPABILITY, encodeMeta } from '../../proto/swim/meta.ts';
+import { CAPABILITIES_OF_ALL_HOSTS, CAPABILITY, encodeMeta } from '../../proto/swim/meta.ts';
 import { Swim } from '../../proto/swim/swim.ts';
 import { DATA_PORT, DataPort } from '../harness/data-port.ts';
 
@@ -59,7 +59,7 @@ async function openHost(ip: string, number: number): Promise<void> {
     const value = encodeEndpoint({ mobility: 0, ips: [`10.43.${number}.${n + 2}`], flags: 0, name: `c${n}` });
     state.put(now, VNI, TABLE.endpoint, macKey(0x02_00_00_00_00_00 + number * 65_536 + n), value);
   }
-  const capabilities = CAPABILITY.echo | CAPABILITY.relocation | CAPABILITY.relayed | CAPABILITY.relay;
+  const capabilities = CAPABILITIES_OF_ALL_HOSTS | CAPABILITY.relay;
   const vtep = { ip, port: DATA_PORT };
   const meta = encodeMeta({
     stateProtocolMin: 1,

@@ -39,7 +39,7 @@ void t.test('it comes back as it was, older by the time that has gone by', (test
   test.end();
 });
 
-void t.test('a file of an earlier version has no renewal that is due', (test) => {
+void t.test('a file without the field has no renewal that is due', (test) => {
   const directory = test.testdir();
   const file = new RingFile(directory, () => 1_700_000_000_000, recordingLog().log);
   file.write(SAVED);
