@@ -16,6 +16,7 @@ const PROSE = new Set(['summary', 'description']);
 const REMOVED = {
   settings: ['range-lease', 'wire-version'],
   flags: ['overlayd run --range-lease', 'overlayd run --wire-version'],
+  fields: [' components schemas Adoption properties hosts items properties state enum[] = outdated'],
   dropReasons: ['policy-old-host'],
 };
 
@@ -82,7 +83,7 @@ void tap.test('the configuration keys', async (t) => {
 
 void tap.test('the routes and fields', async (t) => {
   const released = statements(JSON.parse(sample(PREVIOUS, 'openapi.json')));
-  t.strictSame(lacking(released, statements(openApiDocument(ROUTE_SPECS))), []);
+  t.strictSame(lacking(released, statements(openApiDocument(ROUTE_SPECS)), REMOVED.fields), []);
 });
 
 void tap.test('the metrics and labels', async (t) => {
