@@ -19,7 +19,7 @@ import { Member } from './member.ts';
 import type { OwnRecord } from './member.ts';
 import { Records } from './records.ts';
 
-/** The host bits of address blocks (proto/ipam/closed/reserve.ts). */
+/** The host bits of address blocks (proto/ipam/rules/reserve.ts). */
 const BITS = { first: 6, reserve: 18, standby: 12 } as const;
 const TURN_MS = 100;
 /** The time between two messages of which the second depends on the first. */
@@ -263,7 +263,7 @@ export class Crowd {
     await announce([next]);
   }
 
-  /** Frees the addresses of removed members, in the two rounds of proto/ipam/closed/census.ts. */
+  /** Frees the addresses of removed members, in the two rounds of proto/ipam/rules/census.ts. */
   async #takeCensus(removed: readonly Member[]): Promise<void> {
     const [hub, pool, leader] = [this.#hub, this.#records.pool, this.#founder];
     const keys = new Map(Array.from(hub.enrolment.members(), ([name, { keyHex }]) => [name, keyHex]));

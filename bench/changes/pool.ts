@@ -24,7 +24,7 @@ export class Pool {
   constructor(founder: Member, networkId: string, subnet: string) {
     this.#founder = founder;
     this.#poolKey = allocationKey(fromHex(networkId), 4);
-    this.#change(founder, { isRoot: true, own: [parseBlock(subnet)!.block] });
+    this.#change(founder, { own: [parseBlock(subnet)!.block] });
   }
 
   /** The allocation record of a member. The first one of a newcomer names no pool yet. */
@@ -35,12 +35,9 @@ export class Pool {
       ...receiverOf(member),
       storeId: member.number + 1,
       lineage: { atMs: this.#createdMs, origin: this.#founder.name },
-      beat: 0,
       committedRev: allocation.rev,
       freeBits: free > 0n ? free.toString(2).length - 1 : -1,
-      canWitness: true,
       role: 'permanent',
-      isLeaseless: true,
       ...(census && { census }),
       allocation,
       ...(isFirst && { incarnation: 0, lineage: undefined, committedRev: 0, allocation: NO_ALLOCATION }),
@@ -66,7 +63,7 @@ export class Pool {
     const { own, transfers } = this.#allocationOf(donor);
     const source = own.findLast((each) => each.bits >= bits)!;
     const block = { base: source.base + BigInt(2 ** source.bits - 2 ** bits), bits };
-    const transfer = { ...receiver, id: randomInt(2 ** 32), block, isFirst: false };
+    const transfer = { ...receiver, id: randomInt(2 ** 32), block };
     this.#change(donor, { own: subtract(own, block), transfers: [...transfers, transfer] });
     return transfer;
   }

@@ -3,7 +3,6 @@
  * defines the terms, and records.ts has the encoding.
  */
 import type { Block } from './block.ts';
-import { merge } from './block.ts';
 
 /**
  * A host that keeps a replica. Its `storeId` changes when it loses its disk, which shows that the replica is
@@ -20,14 +19,13 @@ export interface Transfer {
   readonly id: number;
   readonly block: Block;
   readonly to: string;
-  /** The receiver's incarnation. For a host's first block (`isFirst`), the donor chooses it. */
+  /** The receiver's incarnation. */
   readonly incarnation: number;
   /**
    * Only this session of the receiver may accept the transfer. A later one may have forgotten that it was
    * accepted.
    */
   readonly session: number;
-  readonly isFirst: boolean;
 }
 
 /** An accepted transfer, remembered for as long as its donor may still offer it. */
@@ -42,20 +40,12 @@ export interface AcceptedTransfer {
 export interface Allocation {
   /** Revision, incremented with each change. */
   readonly rev: number;
-  readonly isRoot: boolean;
-  /**
-   * With leases, the root lists its successor and then its observer as soon as it has them, and any other
-   * host lists one. Without a lease, an independent host lists none, and any other host one
-   * (independence.ts).
-   */
+  /** An independent host lists none, and any other host one (independence.ts). */
   readonly backupHosts: readonly BackupHost[];
   readonly own: readonly Block[];
   readonly transfers: readonly Transfer[];
   readonly accepted: readonly AcceptedTransfer[];
-  /**
-   * The incarnations that this host has taken over, and those that they had taken over. They own nothing any
-   * more.
-   */
+  /** The incarnations that this host has taken over. They own nothing any more. */
   readonly takenOver: readonly number[];
   /** Parts of `own` that Docker's own IPAM allocates from. */
   readonly docker: readonly Block[];
@@ -75,7 +65,7 @@ export const isEarlier = (a: Lineage, b: Lineage): boolean =>
   a.atMs !== b.atMs ? a.atMs < b.atMs : a.origin < b.origin;
 
 /**
- * The role of a closed cluster's member in a pool. Permanent hosts hold the reserve, Nodes hold it if there
+ * The role of a member in a pool. Permanent hosts hold the reserve, Nodes hold it if there
  * are too few of those, and ephemeral hosts never do (reserve.ts).
  */
 export const ROLES = ['permanent', 'node', 'ephemeral'] as const;
@@ -97,23 +87,12 @@ export interface AllocationRecord {
   /** 0 while the host has no allocation. */
   readonly incarnation: number;
   readonly lineage: Lineage | undefined;
-  /** Heartbeat counter. */
-  readonly beat: number;
   /** Revision of the last committed change. */
   readonly committedRev: number;
   /** The binary logarithm of the number of free addresses, rounded down, or -1 if there are none. */
   readonly freeBits: number;
-  /**
-   * The host wants to resume its lease, and asks all hosts whether they know of a takeover (resumption.ts).
-   */
-  readonly needsWitnesses?: true;
-  /** The host answers `needsWitnesses`. Earlier releases do not. */
-  readonly canWitness?: true;
-  /** Absent on an older host: one that runs an earlier release, or uses leases. */
-  readonly role?: Role;
-  /** The allocation has no lease (independence.ts). */
-  readonly isLeaseless?: true;
-  /** The host asks its backup hosts to drop their replicas. */
+  readonly role: Role;
+  /** The host asks its backup host to drop the replica. */
   readonly wantsRelease?: true;
   readonly census?: CensusMark;
   readonly allocation: Allocation;
@@ -128,10 +107,9 @@ export interface Owned {
 /**
  * A backup host's answer to the owner of a replica.
  * - `stored`: the backup host has stored the revision that it names.
- * - `restore`: the owner has no allocation or an outdated one, and must adopt the replica.
- * - `promised`: the observer will not renew the root's lease again, so the successor may take over.
+ * - `restore`: the owner has an outdated allocation, and must adopt the replica.
  */
-export type ReplicaStatus = 'stored' | 'restore' | 'promised';
+export type ReplicaStatus = 'stored' | 'restore';
 
 export interface ReplicaRecord {
   readonly owner: string;
@@ -142,10 +120,6 @@ export interface ReplicaRecord {
   readonly lineage: Lineage;
   /** The host that wrote this record. */
   readonly backupHost: BackupHost;
-  /** The latest heartbeat that the backup host has received from the owner. */
-  readonly beat: number;
-  /** An operator requested a takeover. */
-  readonly isReclaimRequested: boolean;
   /** The backup host keeps no replica of this revision or an earlier one. */
   readonly isReleased?: true;
   /** The revision of the replica. The replica itself, `allocation`, is omitted if the status is `stored`. */
@@ -155,7 +129,6 @@ export interface ReplicaRecord {
 
 export const NO_ALLOCATION: Allocation = {
   rev: 0,
-  isRoot: false,
   backupHosts: [],
   own: [],
   transfers: [],
@@ -169,8 +142,8 @@ export const isCommitted = (record: AllocationRecord): boolean =>
   record.incarnation !== 0 && record.committedRev >= record.allocation.rev;
 
 /** Whether the host has joined the pool (independence.ts), but has no blocks. */
-export const isEmpty = ({ isLeaseless, allocation: { own, transfers } }: AllocationRecord): boolean =>
-  isLeaseless === true && own.length === 0 && transfers.length === 0;
+export const isEmpty = ({ incarnation, allocation: { own, transfers } }: AllocationRecord): boolean =>
+  incarnation !== 0 && own.length === 0 && transfers.length === 0;
 
 export const isBackupHost = (allocation: Allocation, backupHost: BackupHost): boolean =>
   allocation.backupHosts.some((each) => isSameBackupHost(each, backupHost));
@@ -181,23 +154,6 @@ export const isSameBackupHost = (a: BackupHost, b: BackupHost): boolean =>
 /** Whether a backup host's record shows the same allocation and disk, so that it still has its replicas. */
 export const keepsReplicas = (backupHost: BackupHost, record: AllocationRecord): boolean =>
   backupHost.incarnation === record.incarnation && backupHost.storeId === record.storeId;
-
-/** Adds an allocation that is taken over (`left`) to that of its new owner, including its open transfers. */
-export function inherit(successor: Allocation, incarnation: number, left: Allocation): Allocation {
-  return {
-    ...successor,
-    own: merge([...successor.own, ...left.own]),
-    transfers: [
-      ...successor.transfers,
-      ...left.transfers.filter(({ id }) => !successor.transfers.some((transfer) => transfer.id === id)),
-    ],
-    accepted: [
-      ...successor.accepted,
-      ...left.accepted.filter(({ id }) => !successor.accepted.some((each) => each.id === id)),
-    ],
-    takenOver: [...new Set([...successor.takenOver, ...left.takenOver, incarnation])],
-  };
-}
 
 /** The hosts that wait for the next revision of an allocation. */
 export function partnersOf({ transfers, accepted, backupHosts }: Allocation): Set<string> {

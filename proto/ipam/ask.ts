@@ -1,7 +1,7 @@
 /**
- * The messages that request addresses and refuse them. They start with u8 0xD7, u8 version 1 and u8 kind, and
- * earlier releases ignore them. They are not signed, because they can only cause a transfer, which the donor
- * announces in its signed record, or confirm the claim in such a record (closed/overlaps.ts).
+ * The messages that request addresses and refuse them. They start with u8 0xD7, u8 version 1 and u8 kind.
+ * They are not signed, because they can only cause a transfer, which the donor
+ * announces in its signed record, or confirm the claim in such a record (rules/overlaps.ts).
  *
  *     16 ASK     pool bytes · requester's session varint · incarnation u32 · u8 flags (1 specific address, 2
  *                size, 4 query) · [u8 n, n bytes of address] · [u8 host bits of the block]
@@ -26,7 +26,7 @@ export const REFUSALS = [
   'not-mine',
   'address-taken',
   'other-lineage',
-  'copy-unsure',
+  'unused',
   'asker-full',
 ] as const;
 export type Refusal = (typeof REFUSALS)[number];
@@ -38,13 +38,13 @@ export interface Ask {
   readonly incarnation: number;
   readonly address: bigint | undefined;
   /**
-   * The size of the block. Without it, and on earlier releases, the donor gives half of its free addresses,
+   * The size of the block. Without it, the donor gives half of its free addresses,
    * or an eighth of its block around `address`.
    */
   readonly bits?: number;
   /**
    * The sender only wants to know whether the receiver owns `address`, and expects the refusal
-   * `address-taken` or `not-mine`. Releases up to 0.7.0 ignore this flag (closed/overlaps.ts).
+   * `address-taken` or `not-mine`.
    */
   readonly isQuery?: true;
 }

@@ -18,5 +18,4 @@ export type PoolEvent =
   /** A container of this host has an address that its owner has given to another container. */
   | { readonly type: 'duplicate'; readonly address: bigint }
   /** This host cannot regain the block that its Docker allocates from. */
-  | { readonly type: 'docker-lost'; readonly blocks: readonly Block[] }
-  | { readonly type: 'restored'; readonly from: string };
+  | { readonly type: 'docker-lost'; readonly blocks: readonly Block[] };

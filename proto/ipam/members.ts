@@ -1,4 +1,4 @@
-/** The members of a closed cluster, as the pools see them. */
+/** The members of the cluster, as the pools see them. */
 import { encodeText } from '../bytes.ts';
 import { Hash64 } from '../state/records/hash.ts';
 import type { Role } from './allocation.ts';
@@ -8,11 +8,14 @@ export class Members {
   readonly keys: ReadonlyMap<string, string>;
   /** The role of this host. */
   readonly role: Role;
+  /** The members are this host's pinned keys, so other members may know further ones (pinned-members.ts). */
+  readonly arePinned: boolean;
   #hash: bigint | undefined;
 
-  constructor(keys: ReadonlyMap<string, string>, role: Role) {
+  constructor(keys: ReadonlyMap<string, string>, role: Role, arePinned = false) {
     this.keys = keys;
     this.role = role;
+    this.arePinned = arePinned;
   }
 
   /** Equal on two hosts that have the same members. Only a census needs it. */

@@ -4,30 +4,29 @@
  * Allocation (table 13, key = network id 16 bytes, u8 family):
  *
  *     u8 version 1 · u8 flags · session varint · store id u32 · incarnation u32 · [lineage: ms varint, origin
- *     text] · beat varint · committed revision varint · u8 free bits + 1 · allocation · [u8 role] · [census:
+ *     text] · unused varint · committed revision varint · u8 free bits + 1 · allocation · u8 role · [census:
  *     id u32, hash u64]
  *
- *     flags: 1 has lineage, 2 needs witnesses, 4 can witness, 8 leaseless, 16 wants release, 32 has role,
- *            64 has census, 128 leads the census
+ *     flags: 1 and 8 has lineage, 16 wants release, 32 always, 64 has census, 128 leads the census
  *
  * Replica (table 14, key = the allocation's key, hash of the owner's name u64):
  *
- *     u8 version 1 · u8 status (0 stored, 1 restore, 2 promised) · u8 flags (1 reclaim requested, 2 has the
- *     allocation, 4 released) · owner text · session varint · incarnation u32 · lineage · backup host · beat
- *     varint · rev varint · [allocation]
+ *     u8 version 1 · u8 status (0 stored, 1 restore) · u8 flags (2 has the allocation, 4 released) · owner
+ *     text · session varint · incarnation u32 · lineage · backup host · unused varint · rev varint ·
+ *     [allocation]
  *
  * Parts:
  *
- *     allocation  = rev varint · u8 flags (1 root) · u8 n · n × backup host · blocks own · u8 n · n ×
- *                 transfer ·
+ *     allocation  = rev varint · unused u8 · u8 n · n × backup host · blocks own · u8 n · n × transfer ·
  *                   u8 n · n × accepted · u8 n · n × taken-over incarnation u32 · blocks docker
  *     backup host = name text · incarnation u32 · store id u32
  *     blocks      = varint n · n × block
  *     block       = u8 prefix length · its whole bytes
- *     transfer    = id u32 · block · to text · incarnation u32 · session varint · u8 isFirst
+ *     transfer    = id u32 · block · to text · incarnation u32 · session varint · unused u8
  *     accepted    = id u32 · donor text · incarnation u32 · rev varint
  *
- * Later versions may append fields. Readers throw nothing but WireError.
+ * Unused fields are written as 0, and ignored. Later versions may append fields.
+ * Readers throw nothing but WireError.
  */
 import { ByteReader, ByteWriter, WireError, encodeText } from '../bytes.ts';
 import { widthOf } from '../prefix.ts';
@@ -51,7 +50,10 @@ import { ROLES } from './allocation.ts';
 const VERSION = 1;
 const POOL_KEY_BYTES = 17;
 const BLOCKS_MAX = 256;
-const STATUSES: readonly ReplicaStatus[] = ['stored', 'restore', 'promised'];
+const STATUSES: readonly ReplicaStatus[] = ['stored', 'restore'];
+const UNUSED = 0;
+const FLAG = { lineage: 1 | 8, wantsRelease: 16, role: 32, census: 64, isAsking: 128 } as const;
+const REPLICA_FLAG = { allocation: 2, isReleased: 4 } as const;
 
 /** `networkId`: 16 bytes. */
 export const allocationKey = (networkId: Uint8Array, family: Family): Uint8Array =>
@@ -70,68 +72,67 @@ export function poolOfKey(key: Uint8Array): Uint8Array | undefined {
 }
 
 export function encodeAllocationRecord(record: AllocationRecord, family: Family): Uint8Array {
-  const { lineage, needsWitnesses, canWitness, isLeaseless, wantsRelease, role, census } = record;
-  const flags = [
-    lineage,
-    needsWitnesses,
-    canWitness,
-    isLeaseless,
-    wantsRelease,
-    role,
-    census,
-    census?.isAsking,
-  ];
-  const out = new ByteWriter(256).u8(VERSION).u8(flagsOf(flags));
+  const { lineage, wantsRelease, role, census } = record;
+  const flags =
+    FLAG.role |
+    (lineage ? FLAG.lineage : 0) |
+    (wantsRelease ? FLAG.wantsRelease : 0) |
+    (census ? FLAG.census : 0) |
+    (census?.isAsking ? FLAG.isAsking : 0);
+  const out = new ByteWriter(256).u8(VERSION).u8(flags);
   out.varint(record.session).u32(record.storeId).u32(record.incarnation);
   if (lineage !== undefined) writeLineage(out, lineage);
   out
-    .varint(record.beat)
+    .varint(UNUSED)
     .varint(record.committedRev)
     .u8(record.freeBits + 1);
   writeAllocation(out, record.allocation, family);
-  if (role !== undefined) out.u8(ROLES.indexOf(role));
+  out.u8(ROLES.indexOf(role));
   if (census !== undefined) out.u32(census.id).u64(census.hash);
   return out.finish();
 }
 
-/** Sets a bit for each part that is present, starting with the lowest. */
-const flagsOf = (parts: readonly unknown[]): number =>
-  parts.reduce<number>((flags, part, bit) => (part ? flags | (1 << bit) : flags), 0);
+/**
+ * Until 0.10.0: a host of 0.8.0 may lease its blocks. Its allocation record then lacks flag 32, or has flag 1
+ * without flag 8.
+ */
+export function hasLease([version, flags = 0]: Uint8Array): boolean {
+  return version === VERSION && ((flags & FLAG.role) === 0 || (flags & FLAG.lineage) === 1);
+}
 
 export function decodeAllocationRecord(bytes: Uint8Array, family: Family): AllocationRecord {
   const r = reader(bytes);
   const flags = r.u8();
-  const hasLineage = (flags & 1) !== 0;
-  const record: AllocationRecord = {
-    ...((flags & 2) !== 0 && { needsWitnesses: true }),
-    ...((flags & 4) !== 0 && { canWitness: true }),
-    ...((flags & 8) !== 0 && { isLeaseless: true }),
-    ...((flags & 16) !== 0 && { wantsRelease: true }),
-    session: r.varint(),
-    storeId: r.u32(),
-    incarnation: r.u32(),
-    lineage: hasLineage ? readLineage(r) : undefined,
-    beat: r.varint(),
+  const [session, storeId, incarnation] = [r.varint(), r.u32(), r.u32()];
+  const lineage = (flags & FLAG.lineage) === 0 ? undefined : readLineage(r);
+  if ((incarnation === 0) !== (lineage === undefined))
+    throw new WireError('a record must have both an incarnation and a lineage, or neither');
+  r.varint();
+  return {
+    session,
+    storeId,
+    incarnation,
+    lineage,
     committedRev: r.varint(),
     freeBits: Math.min(r.u8(), widthOf(family) + 1) - 1,
     allocation: readAllocation(r, family),
     // A role of a later version is given no duties.
-    ...((flags & 32) !== 0 && { role: ROLES[r.u8()] ?? 'ephemeral' }),
-    ...((flags & 64) !== 0 && { census: { id: r.u32(), hash: r.u64(), isAsking: (flags & 128) !== 0 } }),
+    role: ROLES[r.u8()] ?? 'ephemeral',
+    ...((flags & FLAG.wantsRelease) !== 0 && { wantsRelease: true }),
+    ...((flags & FLAG.census) !== 0 && {
+      census: { id: r.u32(), hash: r.u64(), isAsking: (flags & FLAG.isAsking) !== 0 },
+    }),
   };
-  if ((record.incarnation === 0) === hasLineage)
-    throw new WireError('a record must have both an incarnation and a lineage, or neither');
-  return record;
 }
 
 export function encodeReplicaRecord(record: ReplicaRecord, family: Family): Uint8Array {
-  const { allocation } = record;
+  const { allocation, isReleased } = record;
   const out = new ByteWriter(256).u8(VERSION).u8(STATUSES.indexOf(record.status));
-  out.u8(flagsOf([record.isReclaimRequested, allocation, record.isReleased])).text(record.owner);
-  out.varint(record.session).u32(record.incarnation);
+  out.u8((allocation ? REPLICA_FLAG.allocation : 0) | (isReleased ? REPLICA_FLAG.isReleased : 0));
+  out.text(record.owner).varint(record.session).u32(record.incarnation);
   writeLineage(out, record.lineage);
   writeBackupHost(out, record.backupHost);
-  out.varint(record.beat).varint(record.rev);
+  out.varint(UNUSED).varint(record.rev);
   if (allocation !== undefined) writeAllocation(out, allocation, family);
   return out.finish();
 }
@@ -141,18 +142,19 @@ export function decodeReplicaRecord(bytes: Uint8Array, family: Family): ReplicaR
   const status = STATUSES[r.u8()];
   if (status === undefined) throw new WireError('unknown status of a replica');
   const flags = r.u8();
+  const [owner, session, incarnation] = [r.text(OWNER_MAX_BYTES), r.varint(), r.u32()];
+  const [lineage, backupHost] = [readLineage(r), readBackupHost(r)];
+  r.varint();
   return {
     status,
-    isReclaimRequested: (flags & 1) !== 0,
-    ...((flags & 4) !== 0 && { isReleased: true }),
-    owner: r.text(OWNER_MAX_BYTES),
-    session: r.varint(),
-    incarnation: r.u32(),
-    lineage: readLineage(r),
-    backupHost: readBackupHost(r),
-    beat: r.varint(),
+    ...((flags & REPLICA_FLAG.isReleased) !== 0 && { isReleased: true }),
+    owner,
+    session,
+    incarnation,
+    lineage,
+    backupHost,
     rev: r.varint(),
-    allocation: (flags & 2) === 0 ? undefined : readAllocation(r, family),
+    allocation: (flags & REPLICA_FLAG.allocation) === 0 ? undefined : readAllocation(r, family),
   };
 }
 
@@ -177,20 +179,13 @@ function readBackupHost(r: ByteReader): BackupHost {
 }
 
 function writeAllocation(out: ByteWriter, allocation: Allocation, family: Family): void {
-  out
-    .varint(allocation.rev)
-    .u8(allocation.isRoot ? 1 : 0)
-    .u8(allocation.backupHosts.length);
+  out.varint(allocation.rev).u8(UNUSED).u8(allocation.backupHosts.length);
   for (const backupHost of allocation.backupHosts) writeBackupHost(out, backupHost);
   writeBlocks(out, allocation.own, family);
   out.u8(allocation.transfers.length);
-  for (const { id, block, to, incarnation, session, isFirst } of allocation.transfers) {
+  for (const { id, block, to, incarnation, session } of allocation.transfers) {
     writeBlock(out.u32(id), block, family);
-    out
-      .text(to)
-      .u32(incarnation)
-      .varint(session)
-      .u8(isFirst ? 1 : 0);
+    out.text(to).u32(incarnation).varint(session).u8(UNUSED);
   }
   out.u8(allocation.accepted.length);
   for (const { id, donor, donorIncarnation, donorRev } of allocation.accepted) {
@@ -202,9 +197,10 @@ function writeAllocation(out: ByteWriter, allocation: Allocation, family: Family
 }
 
 function readAllocation(r: ByteReader, family: Family): Allocation {
+  const rev = r.varint();
+  r.u8();
   return {
-    rev: r.varint(),
-    isRoot: (r.u8() & 1) !== 0,
+    rev,
     backupHosts: list(r.u8(), () => readBackupHost(r)),
     own: readBlocks(r, family),
     transfers: list(r.u8(), () => readTransfer(r, family)),
@@ -225,7 +221,8 @@ function readTransfer(r: ByteReader, family: Family): Transfer {
   const id = r.u32();
   const block = readBlock(r, family);
   const [to, incarnation, session] = [r.text(OWNER_MAX_BYTES), r.u32(), r.varint()];
-  return { id, block, to, incarnation, session, isFirst: (r.u8() & 1) !== 0 };
+  r.u8();
+  return { id, block, to, incarnation, session };
 }
 
 const readAccepted = (r: ByteReader): AcceptedTransfer => ({

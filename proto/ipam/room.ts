@@ -1,6 +1,6 @@
 /**
- * Computes whether an allocation fits into its own record, and into the longer replica records of its backup
- * hosts. For a transfer, the donor and the receiver get the same result, because both use the receiver's
+ * Computes whether an allocation fits into its own record, and into the longer replica record of its backup
+ * host. For a transfer, the donor and the receiver get the same result, because both use the receiver's
  * record.
  */
 import type { Family } from '../prefix.ts';
@@ -10,7 +10,7 @@ import type { Allocation, AllocationRecord, Transfer } from './allocation.ts';
 import { encodeReplicaRecord } from './records.ts';
 
 /**
- * A record may have 1,024 bytes. The difference is reserved for additional backup hosts and for future
+ * A record may have 1,024 bytes. The difference is reserved for a backup host's name and for future
  * fields.
  */
 export const RECORD_MAX_BYTES = 900;
@@ -26,13 +26,7 @@ const LIST_MAX = 200;
 /** Size of the longest record with this allocation; Infinity if it cannot be encoded. */
 export function bytesOf(
   host: string,
-  {
-    session,
-    incarnation,
-    lineage,
-    beat,
-    allocation,
-  }: Omit<AllocationRecord, 'storeId' | 'committedRev' | 'freeBits'>,
+  { session, incarnation, lineage, allocation }: AllocationRecord,
   family: Family,
 ): number {
   const lists = [allocation.own, allocation.transfers, allocation.accepted, allocation.takenOver];
@@ -41,13 +35,10 @@ export function bytesOf(
   const reported = {
     owner: host,
     status: 'restore',
-    isReclaimRequested: false,
     rev: allocation.rev,
   } as const;
-  return encodeReplicaRecord(
-    { ...reported, session, incarnation, lineage, backupHost, beat, allocation },
-    family,
-  ).length;
+  return encodeReplicaRecord({ ...reported, session, incarnation, lineage, backupHost, allocation }, family)
+    .length;
 }
 
 /** The receiver's allocation after a transfer. `incarnation` and `rev` are those of the donor's record. */

@@ -216,7 +216,8 @@ export class Space {
 
   /**
    * The largest block of up to `maxBits` host bits that has no address in use. Among equally large ones, the
-   * highest is chosen. Special addresses don't count as in use, because no host allocates them.
+   * highest is chosen. Special addresses don't count as in use, because no host allocates them, but a block
+   * must have another address too.
    */
   largestFree(blocks: readonly Block[], maxBits = 128): Block | undefined {
     let best: Block | undefined;
@@ -228,17 +229,17 @@ export class Space {
   }
 
   #largestIn(block: Block, maxBits: number, atLeast: number): Block | undefined {
-    if (block.bits < atLeast) return undefined;
-    if (this.#isFree(block)) {
-      let part = block;
-      while (part.bits > maxBits) [, part] = halves(part);
-      return part;
-    }
+    if (Math.min(block.bits, maxBits) < atLeast) return undefined;
+    if (block.bits <= maxBits && this.#isFree(block)) return this.#isAllSpecial(block) ? undefined : block;
     if (block.bits === 0) return undefined;
     const [low, high] = halves(block);
     const a = this.#largestIn(high, maxBits, atLeast);
     const b = this.#largestIn(low, maxBits, Math.max(atLeast, (a?.bits ?? -1) + 1));
     return b !== undefined && (a === undefined || b.bits > a.bits) ? b : a;
+  }
+
+  #isAllSpecial(block: Block): boolean {
+    return sizeOf(block) === BigInt(this.#special.filter((address) => holds(block, address)).length);
   }
 
   #isFree(block: Block, taken = this.#ascending()): boolean {
@@ -261,18 +262,18 @@ export class Space {
 
   /**
    * The block to transfer. One with `bits` host bits is cut from the smallest block that has room for it.
-   * Otherwise it is half of the free addresses if they are contiguous, else the largest free block. None if
-   * the donor would keep nothing.
+   * Otherwise it is half of the free addresses if they are contiguous, else the largest free block. A donor
+   * gives its last address too, so that any host can fill the subnet.
    */
-  toGive(blocks: readonly Block[], bits?: number): Block[] {
+  toGive(blocks: readonly Block[], bits?: number): Block | undefined {
     const free = this.count(blocks);
     for (const block of bits === undefined ? [] : blocks.toSorted((a, b) => a.bits - b.bits)) {
       const part = this.largestFree([block], bits);
-      if (part?.bits === bits && this.count([part!]) > 0n && !isMoreThanHalf(part!, free)) return [part!];
+      if (part !== undefined && part.bits === bits && !isMoreThanHalf(part, free)) return part;
     }
     const largest = this.largestFree(blocks);
-    if (largest === undefined || free < 2n || this.count([largest]) === 0n) return [];
-    return [isMoreThanHalf(largest, free) ? halves(largest)[1] : largest];
+    if (largest === undefined || largest.bits === 0 || !isMoreThanHalf(largest, free)) return largest;
+    return this.largestFree([largest], largest.bits - 1);
   }
 
   /**

@@ -45,6 +45,7 @@ export const TABLE = {
   storedRules: 25,
   unshared: 26,
   publicAddresses: 27,
+  absentHost: 28,
 } as const;
 export type Table = (typeof TABLE)[keyof typeof TABLE];
 

@@ -108,7 +108,7 @@ export const TARGETS = {
   worker: {
     covers: [
       'proto/ipam/ask.',
-      'proto/ipam/closed/',
+      'proto/ipam/rules/',
       'proto/ipam/holders.',
       'proto/ipam/pool/',
       'proto/ipam/records.',

@@ -52,7 +52,6 @@ export function rangeSeeds(ofAdmin: StateRecord, ofWorker: StateRecord): RangeSe
 
 function allocationsOf(worker: AllocationRecord, admin: AllocationRecord): AllocationRecord[] {
   const { incarnation, session, storeId } = admin;
-  const { isLeaseless: _, ...withLease } = worker;
   const block = worker.allocation.own.at(-1)!;
   const backupHosts = [{ name: 'admin', incarnation, storeId }];
   const next = (record: AllocationRecord, changes: Partial<Allocation>): AllocationRecord => {
@@ -63,25 +62,25 @@ function allocationsOf(worker: AllocationRecord, admin: AllocationRecord): Alloc
   return [
     next(worker, {
       own: [],
-      transfers: [{ id: 1, block, to: 'admin', incarnation, session, isFirst: false }],
+      transfers: [{ id: 1, block, to: 'admin', incarnation, session }],
     }),
-    next(worker, { own: admin.allocation.own, docker: [block], isRoot: true }),
+    next(worker, { own: admin.allocation.own, docker: [block] }),
     next(worker, { accepted: [{ id: 1, donor: 'admin', donorIncarnation: incarnation, donorRev: 1 }] }),
     next(worker, { takenOver: [incarnation] }),
     next({ ...worker, wantsRelease: true, census: { id: 1, hash: 1n, isAsking: true } }, { backupHosts }),
-    next({ ...withLease, needsWitnesses: true }, { backupHosts }),
+    next(worker, { backupHosts }),
     // This record has almost the largest size.
-    next(withLease, { backupHosts, takenOver: Array.from({ length: 234 }, (_each, index) => index + 1) }),
-    next({ ...worker, lineage: { atMs: 1, origin: 'w'.repeat(255) } }, { isRoot: true }),
+    next(worker, { backupHosts, takenOver: Array.from({ length: 234 }, (_each, index) => index + 1) }),
+    next({ ...worker, lineage: { atMs: 1, origin: 'w'.repeat(255) } }, {}),
   ];
 }
 
 function replicasOf(admin: AllocationRecord, worker: AllocationRecord): ReplicaRecord[] {
-  const { session, incarnation, beat, allocation } = admin;
+  const { session, incarnation, allocation } = admin;
   const backupHost = { name: 'worker', incarnation: worker.incarnation, storeId: worker.storeId };
-  const shared = { owner: 'admin', session, incarnation, lineage: admin.lineage!, beat, rev: allocation.rev };
+  const shared = { owner: 'admin', session, incarnation, lineage: admin.lineage!, rev: allocation.rev };
 
-  return (['stored', 'restore', 'promised'] as const).map((status) => {
-    return { ...shared, status, backupHost, allocation, isReclaimRequested: status === 'promised' };
+  return (['stored', 'restore'] as const).map((status) => {
+    return { ...shared, status, backupHost, allocation };
   });
 }

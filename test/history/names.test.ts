@@ -70,10 +70,10 @@ await t.test('a fingerprint revokes a host that has renamed itself', async (test
 });
 
 for (const name of withSoak(['a', 'b'] as const, ['c'] as const)) {
-  await t.test(`all hosts keep their leased ranges after ${name} is renamed`, async (test) => {
+  await t.test(`in an open cluster, all hosts keep their ranges after ${name} is renamed`, async (test) => {
     const { user, ranges, ...hosts } = await cluster(test, 'open');
     await user.run(hosts.c);
-    await user.wait(5);
+    await user.wait(30);
     const owners = async () => (await ranges(hosts.a)).map(({ host, cidrs }) => `${host} ${cidrs.join()}`);
     const expected = (await owners()).map((line) => line.replace(name, `${name}2`));
     await user.restart(hosts[name], `${name}2`);

@@ -68,7 +68,6 @@ export class Operator {
   environmentOf(via?: Host): Record<string, string> {
     if (this.#access === 'closed') return { OVERLAYD_INIT: 'true' };
     return {
-      OVERLAYD_RANGE_LEASE: '2m',
       ...(via && { OVERLAYD_JOIN: via.ip }),
       ...(this.#access === 'keyring' && { OVERLAYD_KEYRING: `${this.#directory}/keys` }),
     };

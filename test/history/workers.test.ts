@@ -133,15 +133,13 @@ await t.test('a worker refuses changes, and its advice gives no more than was as
 });
 
 await t.test('a worker that ignores its role gets no addresses, and changes nothing', async (test) => {
-  for (const environment of [{}, { OVERLAYD_RANGE_LEASE: '2m' }]) {
-    const { user, a, b } = await Roles.start(test, ['red']);
-    for (const host of [a, b]) await user.restart(Object.assign(host, { environment }));
-    ignoreOwnRole(b.nodeName, b.daemon!.state.identities);
-    await user.wait(15);
-    await test.rejects(user.start(b, 'blue'), { code: 'OVL_ADDRESSES_NONE' });
-    test.equal(await user.owners(a, 'blue'), 'a');
-    await user.start(a, 'blue');
-  }
+  const { user, a, b } = await Roles.start(test, ['red']);
+  for (const host of [a, b]) await user.restart(host);
+  ignoreOwnRole(b.nodeName, b.daemon!.state.identities);
+  await user.wait(15);
+  await test.rejects(user.start(b, 'blue'), { code: 'OVL_ADDRESSES_NONE' });
+  test.equal(await user.owners(a, 'blue'), 'a');
+  await user.start(a, 'blue');
 });
 
 await t.test('no pool and no command waits for a worker without the network', async (test) => {

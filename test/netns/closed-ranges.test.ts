@@ -1,4 +1,4 @@
-/** Address ranges without leases among real daemons, while other members are down or are removed. */
+/** Address ranges of a closed cluster among real daemons, while other members are down or are removed. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import tap from 'tap';
 import type { Daemon } from '../../agent/demo/hosts.ts';
@@ -36,7 +36,7 @@ netnsTest('a member needs no other host for its addresses', ['iptables', 'sysctl
 
   t.match(await newcomer.client('peers', 'rm', 'h1'), {
     status: 0,
-    stdout: /its addresses in network overlay become free when these hosts are up .*: h3\./,
+    stdout: /its addresses in network overlay become free when these hosts are up or removed: h3\./,
   });
   await finding(
     survivor,

@@ -1,5 +1,5 @@
 /**
- * What `peers rm` and `invite --replace` promise with leases, when a removed host returns at once and another
+ * What `peers rm` and `invite --replace` promise when a removed host returns at once and another
  * host is down.
  */
 import { rmSync } from 'node:fs';
@@ -30,7 +30,7 @@ function takeRange(daemon: Daemon): Promise<unknown> {
 netnsTest('the creator of a network is removed, and returns at once while a host is down', [], async (t) => {
   const { testbed, daemons } = testbedFor(t);
   const start = (host: Host, ...args: string[]): Daemon => {
-    daemons.push(host.startDaemon({ join: [], open: false, args: [...args, '--range-lease', '24h'] }));
+    daemons.push(host.startDaemon({ join: [], open: false, args }));
     return daemons.at(-1)!;
   };
   const invite = (inviter: Daemon, body = {}) => apiOf(inviter).ask(clusterApi.invite, { body });
@@ -51,11 +51,6 @@ netnsTest('the creator of a network is removed, and returns at once while a host
   t.notOk((await apiOf(a).ask(identityApi.list)).some(({ state }) => state === 'revoked'));
   t.match(await c.client('join', (await invite(a)).token), { status: 0 });
   await takeRange(c);
-  for (const daemon of [b, c])
-    await until('h1 has two backup hosts', WAIT_MS, async () => {
-      const { ranges } = await apiOf(daemon).ask(ipamApi.ranges, BLUE);
-      return ranges.length === 3 && ranges[0]?.guardians.length === 2;
-    });
 
   await Promise.all([a, c].map((daemon) => daemon.stop('SIGKILL')));
   const removal = b.client('peers', 'rm', 'h1');
@@ -66,7 +61,7 @@ netnsTest('the creator of a network is removed, and returns at once while a host
   const reinstalled = start(a.host, '--join', open.token);
   t.match(await removal, {
     status: 0,
-    stdout: /its addresses in network blue are free\n.*h1 is removed\n$/s,
+    stdout: /h1 is removed\n.*in network blue become free when these hosts are up or removed: h3\./s,
     stderr: new RegExp(`^warning: these invitations stay open: ${open.id}\\. .*overlayd invite rm ID\n$`),
   });
   await takeRange(reinstalled);

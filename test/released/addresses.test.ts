@@ -1,4 +1,4 @@
-/** Twins, regained addresses and a standby's block, with a donor that runs release 0.4.0. */
+/** Twins, regained addresses and a standby's block, with a donor of the previous release. */
 import tap from 'tap';
 import type { Test } from 'tap';
 import type { Daemon } from '../../agent/demo/hosts.ts';
@@ -14,10 +14,10 @@ import { addressOn, ownedBy } from '../netns/range-owners.ts';
 import { WAIT_MS, apiOf, invite } from '../netns/tokens.ts';
 import { withSoak } from '../soak.ts';
 import { buildProblem, buildRelease } from './build.ts';
+import { PREVIOUS } from './samples.ts';
 
 tap.setTimeout(1_800_000);
 
-const RELEASE = 'a1cfed7';
 const BLUE = { name: 'blue', subnets: ['10.62.0.0/24', 'fd62::/64'] };
 
 async function run({ host, socket }: Daemon, name: string, ...ips: string[]) {
@@ -80,9 +80,48 @@ async function twinsMerge(t: Test, donorOptions: { program?: string }): Promise<
   t.equal(await addressOn(current), '10.42.240.1/16', 'the standby starts a container alone');
 }
 
+/** Until 0.10.0: an open cluster of the previous release has leases. */
+async function leasesEnd(t: Test, program: string): Promise<void> {
+  const { testbed, daemons } = testbedFor(t);
+  const hosts = [testbed.addHost(), testbed.addHost()] as const;
+  const start = async (index: 0 | 1, options = {}): Promise<Daemon> => {
+    const daemon = await startHost(hosts[index], { join: [hosts[1 - index]!], ...options });
+    daemons.push(daemon);
+    return daemon;
+  };
+  const [creator, other] = await Promise.all([start(0, { program }), start(1, { program })]);
+  await Promise.all([creator.ready(1), other.ready(1)]);
+  const addresses = [await addressOn(creator), await addressOn(other)];
+
+  await other.stop();
+  const upgraded = await start(1);
+  t.match(await finding(upgraded, /cannot share a subnet with the address leases of h1$/), {
+    severity: 'error',
+    cure: 'Stop overlayd on h1, upgrade it, and start it again.',
+  });
+  t.match(await upgraded.client('docker-command', 'overlay'), {
+    status: 1,
+    stderr: /waits for h1, which may have taken its ranges over.*Stop overlayd on h1, upgrade it/s,
+  });
+
+  await creator.stop();
+  await finding(upgraded, /waits for h1, which may have taken its ranges over/);
+  const last = await start(0);
+  addresses.push(await addressOn(last), await addressOn(upgraded));
+  t.equal(new Set(addresses).size, 4);
+  await ownedBy(upgraded, ['h1', 'h2']);
+  t.notMatch(last.log() + upgraded.log(), /taken over/);
+}
+
+rootTest(
+  'an upgraded host shares no addresses with leases, and names the upgrade',
+  testbedProblem()?.message ?? buildProblem(PREVIOUS),
+  (t) => leasesEnd(t, buildRelease(PREVIOUS)),
+);
+
 for (const isReleased of withSoak([true], [false]))
   rootTest(
-    `twins merge, and only a duplicate is detached, beside a host of ${isReleased ? '0.4.0' : 'this version'}`,
-    testbedProblem()?.message ?? buildProblem(RELEASE),
-    (t) => twinsMerge(t, isReleased ? { program: buildRelease(RELEASE) } : {}),
+    `twins merge, and only a duplicate is detached, beside a host of ${isReleased ? 'the previous release' : 'this version'}`,
+    testbedProblem()?.message ?? buildProblem(PREVIOUS),
+    (t) => twinsMerge(t, isReleased ? { program: buildRelease(PREVIOUS) } : {}),
   );

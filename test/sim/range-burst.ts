@@ -43,7 +43,6 @@ class PoolHost {
       reserved: [],
       session: 1,
       rng: sim.rng.fork(`pool ${name}`),
-      leaseMs: 86_400_000,
       mayCreate: name === FOUNDER,
       isSoleCreator: true,
       createAfterMs: 0,

@@ -10,6 +10,8 @@ import { decodeRangeMessage } from '../../proto/ipam/ask.ts';
 import type { Block } from '../../proto/ipam/block.ts';
 import { anyHolds, intersect } from '../../proto/ipam/block.ts';
 import { isSameLineage } from '../../proto/ipam/allocation.ts';
+import type { Role } from '../../proto/ipam/allocation.ts';
+import { Members } from '../../proto/ipam/members.ts';
 import type { PoolState } from '../../proto/ipam/state/pool-state.ts';
 import type { SavedPool } from '../../proto/ipam/state/saved.ts';
 import type { PoolView } from '../../proto/ipam/state/view.ts';
@@ -43,7 +45,8 @@ interface Disk {
 
 export interface RangeClusterOptions {
   readonly subnet: Block;
-  readonly leaseMs: number;
+  /** The role of all hosts but the first, which is permanent. The default is permanent too. */
+  readonly role?: Role;
   /** 4 when it is not said. */
   readonly family?: Family;
   /** Less than is allowed, so that records get full. */
@@ -67,7 +70,7 @@ export const stateOf = (view: PoolView): PoolState => view as PoolState;
 export class RangeHost {
   readonly name: string;
   readonly rate: number;
-  /** The identity key, in a closed cluster. */
+  /** The identity key. */
   key = '';
   pool: RangePool | undefined;
   disk: Disk | undefined;
@@ -78,7 +81,6 @@ export class RangeHost {
   inUse = new Set<bigint>();
   /** The addresses that its pool has reported as duplicates. */
   readonly duplicates: bigint[] = [];
-  hadDiskLoss = false;
   /** The error of its wall clock. */
   wallOffsetMs = 0;
   /** What it said once, of moments at which something of it was under way before others. */
@@ -146,7 +148,7 @@ export class RangeCluster {
     host.epoch = Math.floor(this.now) + 1_000_000;
     host.seq = 0;
     host.store = new Map();
-    const { subnet, leaseMs, family = 4, recordMaxBytes, mayCreate = false, soleCreator } = this.options;
+    const { subnet, family = 4, recordMaxBytes, mayCreate = false, soleCreator } = this.options;
     const isSoleCreator = soleCreator === host.name;
     host.pool = new (this.poolClassOf(host))(
       this.clock(host),
@@ -158,7 +160,6 @@ export class RangeCluster {
         reserved: [],
         session: host.epoch,
         rng: this.rng.fork(`${host.name} ${host.epoch}`),
-        leaseMs,
         ...(recordMaxBytes !== undefined && { recordMaxBytes }),
         mayCreate: mayCreate || isSoleCreator,
         isSoleCreator,
@@ -181,7 +182,10 @@ export class RangeCluster {
   }
 
   /** Called for a new pool before its first input. */
-  protected prepare(_host: RangeHost): void {}
+  protected prepare(host: RangeHost): void {
+    const role = host === this.hosts[0] ? 'permanent' : (this.options.role ?? 'permanent');
+    host.pool!.setMembers(new Members(new Map(this.hosts.map(({ name }) => [name, name])), role));
+  }
 
   /** Whether a host takes a record. */
   protected accepts(_host: RangeHost, _item: Held): boolean {
@@ -203,9 +207,8 @@ export class RangeCluster {
     this.note(`crash ${host.name} keepsDisk=${keepsDisk}`);
     host.pool = undefined;
     host.store = new Map();
-    if (keepsDisk || isOnlyCopy(host)) return;
+    if (keepsDisk || this.isOnlyCopy(host)) return;
     host.disk = undefined;
-    host.hadDiskLoss = true;
     if (!keepsContainers) host.inUse.clear();
   }
 
@@ -214,15 +217,14 @@ export class RangeCluster {
     this.crash(host, true);
     this.note(`wipe ${host.name}`);
     host.disk = undefined;
-    host.hadDiskLoss = true;
     host.inUse.clear();
   }
 
-  /** As if the host stayed down until its saved lease has expired. */
-  expireLease(host: RangeHost): void {
-    if (host.disk === undefined) return;
-    const { lease: _, ...saved } = host.disk.saved;
-    host.disk = { ...host.disk, saved };
+  /** What a host without a backup host has given and taken, nobody can know once its disk is lost. */
+  protected isOnlyCopy({ disk }: RangeHost): boolean {
+    return (
+      disk !== undefined && disk.saved.incarnation !== 0 && disk.saved.allocation.backupHosts.length === 0
+    );
   }
 
   partition(side: (host: RangeHost) => number): void {
@@ -242,15 +244,6 @@ export class RangeCluster {
       this.#post(from.name, to.name, [...from.store.values()], undefined);
   }
 
-  /** The state layer withdraws the answers of a host's earlier runs once it has the log of the latest. */
-  dropEarlierAnswers(host: RangeHost): void {
-    for (const [id, { owner, table, epoch }] of host.store) {
-      if (table !== 'replica' || epoch === this.host(owner).epoch) continue;
-      host.store.delete(id);
-      host.pool?.learnReplica(owner, id.split(' ')[1]!, undefined);
-    }
-  }
-
   take(host: RangeHost, address?: bigint): boolean {
     const taking = host.pool?.take(this.clock(host), address);
     this.pump(host);
@@ -262,7 +255,6 @@ export class RangeCluster {
     if (clash !== undefined)
       throw new Error(`${taking.address} is in use at ${clash.name}, not at ${host.name}`);
     host.inUse.add(taking.address);
-    if (!host.pool.view.lease.isConfirmed) this.events.set('resumed', (this.events.get('resumed') ?? 0) + 1);
     return true;
   }
 
@@ -360,7 +352,7 @@ export class RangeCluster {
   }
 
   #keepOld({ old }: RangeHost, { view }: RangePool, held: Held): void {
-    const isUnderWay = view.allocation.transfers.some(({ isFirst }) => !isFirst) || !view.isCommitted;
+    const isUnderWay = view.allocation.transfers.length > 0 || !view.isCommitted;
     if (!isUnderWay && this.dice(4) > 0) return;
     if (old.length < OLD_MAX) old.push(held);
     else old[this.dice(OLD_MAX)] = held;
@@ -388,11 +380,11 @@ export class RangeCluster {
   check(): void {
     const running = this.hosts.filter(({ pool }) => pool !== undefined);
     for (const [i, a] of running.entries()) {
-      const mine = a.pool!.usable(this.clock(a));
+      const mine = a.pool!.usable();
       if (mine.length === 0) continue;
       for (const b of running.slice(i + 1)) {
         if (!this.mustDiffer(a, b)) continue;
-        const both = intersect(mine, b.pool!.usable(this.clock(b)));
+        const both = intersect(mine, b.pool!.usable());
         if (both.length > 0)
           throw new Error(
             `${a.name} and ${b.name} both own ${both[0]!.base} at ${this.now}\n${this.describe()}`,
@@ -404,36 +396,35 @@ export class RangeCluster {
   /** All that the hosts hold, for a failure. */
   describe(): string {
     return this.hosts
-      .map((host) => `${host.name} ${host.pool === undefined ? 'is down' : this.#describe(host, host.pool)}`)
+      .map((host) => `${host.name} ${host.pool === undefined ? 'is down' : this.#describe(host.pool)}`)
       .join('\n');
   }
 
   #trace(host: RangeHost, pool: RangePool): void {
     if (this.log === undefined) return;
-    const text = this.#describe(host, pool);
+    const text = this.#describe(pool);
     if (this.#last.get(host.name) !== text) this.note(`${host.name} ${text}`);
     this.#last.set(host.name, text);
   }
 
-  #describe(host: RangeHost, pool: RangePool): string {
-    const { allocation, replicas, incarnation, committedRev, isSettled } = pool.view;
+  #describe(pool: RangePool): string {
+    const { allocation, replicas, incarnation, committedRev, census, isReady, unconfirmedBy } = pool.view;
     const { rev, backupHosts, own, transfers, accepted, takenOver } = allocation;
     const block = ({ base, bits }: Block): string => `${base & 0xffffn}/${bits}`;
     const parts = {
       rev,
       incarnation,
       committedRev,
-      isSettled,
-      isLeaseless: pool.view.closed.isLeaseless,
-      census: pool.view.closed.census?.id,
-      isValid: pool.view.isValid(this.clock(host)),
+      census: census?.id,
+      isReady,
+      unconfirmedBy,
       backupHosts: backupHosts.map((backupHost) => `${backupHost.name}/${backupHost.incarnation}`),
       own: own.map(block),
       transfers: transfers.map((transfer) => `${transfer.id}: ${block(transfer.block)} to ${transfer.to}`),
       accepted: accepted.map(({ id, donor }) => `${id} of ${donor}`),
       takenOver,
       replicas: [...replicas].map(([name, replica]) => {
-        return `${name}/${replica.incarnation} rev ${replica.allocation.rev}${replica.isPromised ? ' promised' : ''}`;
+        return `${name}/${replica.incarnation} rev ${replica.allocation.rev}`;
       }),
     };
     return Object.entries(parts)
@@ -447,19 +438,6 @@ export class RangeCluster {
       .filter(({ pool }) => pool !== undefined && anyHolds(pool.view.allocation.own, address))
       .map(({ name }) => name);
   }
-}
-
-/**
- * What a host gave and took alone, with no backup host yet or any more, nobody can know once its disk is
- * lost.
- */
-function isOnlyCopy({ disk }: RangeHost): boolean {
-  if (disk === undefined || disk.saved.incarnation === 0) return false;
-  const { allocation, isSettled } = disk.saved;
-  return (
-    allocation.backupHosts.length === 0 ||
-    (allocation.isRoot && allocation.backupHosts.length === 1 && !isSettled)
-  );
 }
 
 function sharesLineage(a: RangeHost, b: RangeHost): boolean {

@@ -1,5 +1,5 @@
 /**
- * Seeded faults in small closed clusters: late, lost and outdated records, partitions, crashes between disk
+ * Seeded faults in small clusters: late, lost and outdated records, partitions, crashes between disk
  * and network, lost range files, and admissions and removals that not all hosts know. OVERLAYD_SEED=N repeats
  * one run with a trace.
  */
@@ -8,26 +8,23 @@ import { ROLES } from '../../proto/ipam/allocation.ts';
 import { parseBlock } from '../../proto/ipam/block.ts';
 import { below } from '../../proto/rng.ts';
 import { testSeeds } from '../seed.ts';
-import type { RangeHost } from './range-cluster.ts';
-import { RangeFleet } from './range-fleet.ts';
+import type { Fleet } from './fleet.ts';
+import type { RangeClusterOptions, RangeHost } from './range-cluster.ts';
+import type { RangeFleet } from './range-fleet.ts';
 
-const LEASE_MS = 60_000;
-const STEPS = 60;
-const HOSTS_MAX = 6;
+export const STEPS = 60;
+export const HOSTS_MAX = 6;
 const SUBNET = parseBlock('10.9.0.0/24')!.block;
 
-function fleetOf(seed: number, isTraced: boolean): RangeFleet {
-  const fleet = new RangeFleet(seed, { subnet: SUBNET, leaseMs: LEASE_MS });
-  if (isTraced) {
-    fleet.log = [];
-    process.on('exit', () => process.stderr.write(`${fleet.log?.join('\n')}\n`));
-  }
-  return fleet;
+/** A kind of random history, and the fleet that plays it. */
+export interface Scenario<F extends Fleet> {
+  readonly fleet: new (seed: number, options: RangeClusterOptions) => F;
+  readonly play: (fleet: F) => void;
 }
 
-const pick = <T>(fleet: RangeFleet, list: readonly T[]): T => list[fleet.dice(list.length)]!;
+export const pick = <T>(fleet: Fleet, list: readonly T[]): T => list[fleet.dice(list.length)]!;
 
-function faultOrWork(fleet: RangeFleet): void {
+export function faultOrWork(fleet: Fleet): void {
   const host = pick(fleet, fleet.hosts);
   const roll = fleet.dice(16);
   if (roll === 0) fleet.crash(host, true);
@@ -62,7 +59,7 @@ function changeMembers(fleet: RangeFleet, roles: readonly (typeof ROLES)[number]
   else if (host !== by && fleet.members.length > 2) fleet.remove(host, by);
 }
 
-function loseFile(fleet: RangeFleet, host: RangeHost): void {
+export function loseFile(fleet: Fleet, host: RangeHost): void {
   fleet.crash(host, true);
   fleet.note(`${host.name} loses its file`);
   const hasLineage = fleet.members.some((each) => each !== host && each.disk?.saved.lineage !== undefined);
@@ -72,29 +69,33 @@ function loseFile(fleet: RangeFleet, host: RangeHost): void {
 }
 
 /** All faults end. Then every address has one owner, and every member gets an address. */
-function expectRecovery(fleet: RangeFleet): void {
+function expectRecovery(fleet: Fleet): void {
   Object.assign(fleet, { loss: 0, delayMs: 5, crashIn: 0, isStale: false });
   fleet.partition(() => 0);
   for (const host of fleet.hosts.filter((each) => !fleet.members.includes(each))) fleet.discard(host);
   fleet.agree();
   for (const host of fleet.hosts) fleet.start(host);
-  for (let round = 0; round < 12; round++) fleet.settle(LEASE_MS / 4);
+  for (let round = 0; round < 12; round++) fleet.settle(15_000);
   if (fleet.hosts.every(({ disk }) => disk?.saved.lineage === undefined)) return;
   fleet.checkDisks();
   if (fleet.unowned > 0n) throw new Error(`${fleet.unowned} addresses have no owner\n${fleet.describe()}`);
   for (const host of fleet.hosts) while (host.inUse.size > 0) fleet.release(host);
   for (const host of fleet.hosts)
-    if (!host.pool!.view.closed.isLeaseless || !fleet.startContainers(host, 1))
-      throw new Error(`${host.name} has a lease, or gets no address\n${fleet.describe()}`);
+    if (!fleet.startContainers(host, 1)) throw new Error(`${host.name} gets no address\n${fleet.describe()}`);
 }
 
 /** Throws if an address has two owners, or the fleet does not recover. Returns the counts of its events. */
-export function playHistory(
+export function playHistory<F extends Fleet>(
   seed: number,
-  play: (fleet: RangeFleet) => void,
+  { fleet: FleetClass, play }: Scenario<F>,
   isTraced = false,
 ): ReadonlyMap<string, number> {
-  const fleet = fleetOf(seed, isTraced);
+  const fleet = new FleetClass(seed, { subnet: SUBNET });
+  if (isTraced) {
+    fleet.log = [];
+    process.on('exit', () => process.stderr.write(`${fleet.log?.join('\n')}\n`));
+  }
+
   try {
     play(fleet);
     expectRecovery(fleet);
@@ -105,11 +106,11 @@ export function playHistory(
   return fleet.events;
 }
 
-export function seeded(
+export function seeded<F extends Fleet>(
   title: string,
   usualRuns: number,
   events: readonly string[],
-  play: (fleet: RangeFleet) => void,
+  scenario: Scenario<F>,
 ): void {
   const runs = Number(process.env['OVERLAYD_RANGE_RUNS'] ?? usualRuns);
   const seeds = testSeeds([...Array(runs).keys()]);
@@ -117,7 +118,7 @@ export function seeded(
   void t.test(title, async (test) => {
     const seen = new Map<string, number>();
     for (const seed of seeds)
-      for (const [event, count] of playHistory(seed, play, isTraced))
+      for (const [event, count] of playHistory(seed, scenario, isTraced))
         seen.set(event, (seen.get(event) ?? 0) + count);
     test.pass(`${seeds.length} histories: ${JSON.stringify([...seen])}`);
     for (const event of isTraced ? [] : events) test.ok(seen.get(event)! > runs / 20, event);
@@ -125,13 +126,13 @@ export function seeded(
 }
 
 /** Repeats the histories that have shown a fault, each under the rule that it needs. */
-export function recorded(
-  play: (fleet: RangeFleet) => void,
+export function recorded<F extends Fleet>(
+  scenario: Scenario<F>,
   rules: readonly (readonly [rule: string, ...seeds: number[]])[],
 ): void {
   for (const [rule, ...seeds] of rules)
     void t.test(rule, async (test) => {
-      for (const seed of seeds) test.doesNotThrow(() => playHistory(seed, play), `seed ${seed}`);
+      for (const seed of seeds) test.doesNotThrow(() => playHistory(seed, scenario), `seed ${seed}`);
     });
 }
 
@@ -150,34 +151,4 @@ export function comeAndGo(fleet: RangeFleet): void {
     if (losesFiles && fleet.dice(20) === 0) loseFile(fleet, pick(fleet, fleet.hosts));
     fleet.checkDisks();
   }
-}
-
-interface OlderCluster {
-  readonly hosts: number;
-  readonly isFounderUpgraded: boolean;
-}
-
-function drawOlderCluster(fleet: RangeFleet): OlderCluster {
-  const rng = fleet.rng.fork('history');
-  return { hosts: 2 + below(rng, 4), isFounderUpgraded: below(rng, 3) === 0 };
-}
-
-/** Hosts with leases are upgraded one by one. */
-export function upgradeAll(fleet: RangeFleet, { hosts, isFounderUpgraded } = drawOlderCluster(fleet)): void {
-  const founder = fleet.admit('h0', isFounderUpgraded ? 'permanent' : undefined);
-  for (let i = 1; i < hosts; i++) fleet.admit(`h${i}`, undefined, founder);
-  fleet.settle();
-  fleet.isStale = true;
-  const upgrade = (host: RangeHost): void => {
-    if (fleet.roleOf(host) !== undefined) return;
-    fleet.crash(host, true);
-    fleet.setRole(host, pick(fleet, ROLES));
-    fleet.start(host);
-  };
-  for (let step = 0; step < STEPS; step++) {
-    faultOrWork(fleet);
-    if (fleet.dice(12) === 0) fleet.run(fleet.dice(2 * LEASE_MS));
-    if (step > STEPS / 3 && fleet.dice(8) === 0) upgrade(pick(fleet, fleet.hosts));
-  }
-  fleet.hosts.forEach(upgrade);
 }

@@ -5,11 +5,12 @@ import type { Daemon } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
 import type { NetworkDetail } from '../../agent/overlay/networks/schemas.ts';
+import { attachmentsApi } from '../../agent/runtimes/attachments/api.ts';
 import { engineProblem } from '../docker/engine.ts';
 import { RuntimeHost } from '../docker/runtime-host.ts';
 import { allKnown, testbedFor } from '../netns/cluster.ts';
 import { rootTest } from '../netns/guard.ts';
-import { WAIT_MS, invite, startAlone, tokenIn } from '../netns/tokens.ts';
+import { WAIT_MS, apiOf, command, invite, startAlone, tokenIn } from '../netns/tokens.ts';
 import { buildProblem, buildRelease } from '../released/build.ts';
 import { PREVIOUS } from '../released/samples.ts';
 
@@ -78,5 +79,40 @@ rootTest(
       released,
     );
     await t.resolves(allKnown(third, 3));
+  },
+);
+
+rootTest(
+  'a takeover of addresses from outside the cluster is discarded',
+  testbedProblem()?.message,
+  async (t) => {
+    const { testbed, daemons } = testbedFor(t);
+    const start = (...args: string[]): Promise<Daemon> => startAlone(daemons, testbed.addHost(), args);
+    let founder = await start('--init');
+    const other = await start('--join', (await invite(founder)).token);
+    const netns = (name: string): string[] => ['--netns', `/run/netns/${testbed.addNamespace(name)}`];
+    await allKnown(other, 2);
+    await founder.client('networks', 'create', 'blue');
+    t.match(await founder.client('attach', 'blue', ...netns('db')), { status: 0 });
+    const web = netns('web');
+    t.match(await other.client('attach', 'blue', ...web), { status: 0 });
+
+    await founder.stop();
+    await until('the takeover succeeds', WAIT_MS, async () => {
+      return (await other.client('networks', 'reclaim', founder.host.name)).status === 0;
+    });
+    await command(other.host, ['leave', '--forget']);
+    founder = await startAlone(daemons, founder.host);
+    const { token } = await invite(founder, { replace: other.host.name });
+    t.match(await other.client('join', token), {
+      status: 1,
+      stderr: /addresses of network "blue" that belong to hosts of the cluster/,
+    });
+    await apiOf(other).ask(attachmentsApi.remove, {
+      parameters: { id: (await apiOf(other).ask(attachmentsApi.list))[0]!.id },
+    });
+    t.match(await other.client('join', token), { status: 0 });
+    t.match(await other.client('attach', 'blue', ...web), { status: 0 });
+    t.notMatch(founder.log(), 'were taken over');
   },
 );

@@ -58,8 +58,7 @@ function rangesOf(
     for (const id of ids) {
       const saved = new RangeFile(stateDir, { id, family, subnet: block }).peek()?.state;
       // This host has no part in the address pool under this ID.
-      if (saved === undefined || saved.incarnation === 0) continue;
-      if (saved.isLeaseless === true && saved.allocation.own.length === 0) continue;
+      if (saved === undefined || saved.allocation.own.length === 0) continue;
       const replicas = [...saved.replicas].map(([host, { allocation }]) => ({
         host,
         isOurs: false,

@@ -11,7 +11,6 @@ import type { StateChange } from '../../../proto/state/interface.ts';
 import { decodeRangeMessage, encodeRefuse } from '../../../proto/ipam/ask.ts';
 import { isEmpty } from '../../../proto/ipam/allocation.ts';
 import { total, without } from '../../../proto/ipam/block.ts';
-import type { RemovedOwner } from '../../../proto/ipam/pool/range-pool.ts';
 import type { SurveyedPool } from '../../../proto/networks/admission.ts';
 import { everySeconds } from '../../platform/base/beat.ts';
 import { burstMs } from '../../platform/base/burst.ts';
@@ -28,7 +27,7 @@ import type { EndpointSeen } from './collisions.ts';
 import { findCollisions, seenAddresses } from './collisions.ts';
 import { capacityFindings, capacityOf } from './capacity.ts';
 import type { Capacity } from './capacity.ts';
-import { addressFindings, reclaimedFindings } from './findings.ts';
+import { addressFindings, leaseFindings, reclaimedFindings } from './findings.ts';
 import { HandOut } from './hand-out.ts';
 import type {
   AddressCollision,
@@ -43,7 +42,7 @@ import type { NetworkPool, PodCidrs } from './network-pool.ts';
 import { podCidrRows, podCidrTotals } from './pod-cidrs.ts';
 import type { PoolSetOptions } from './pool-set.ts';
 import { PoolSet } from './pool-set.ts';
-import { hasNoLease, reclaim, unreclaimed } from './reclaiming.ts';
+import { reclaim, unreclaimed } from './reclaiming.ts';
 import type { Unreclaimed } from './reclaiming.ts';
 
 export interface AddressPoolsOptions extends Omit<PoolSetOptions, 'onSaved'> {
@@ -109,7 +108,7 @@ export class AddressPools implements Addresses {
     this.#handOut = new HandOut({ self, endpoints, pools: this.#pools, clock: this.#clock });
     this.#collisionLog = new CollisionLog(log);
 
-    const memberKeys = polled(() => options.membership?.keys(monotonicMs()));
+    const memberKeys = polled(() => options.membership.keys(monotonicMs()));
     this.#unwatch = unwatchAll(
       networks.changed.watch(() => this.#sync()),
       // A new pool must learn which hosts are alive, too.
@@ -175,7 +174,7 @@ export class AddressPools implements Addresses {
   #refreshPools(): number {
     const now = monotonicMs();
 
-    this.#invalidateLeasesAfterSuspend(now);
+    this.#wakeAfterSuspend(now);
     this.#followEpoch(now);
     if (this.#pools.updateMembers(now)) this.#afterBurst();
     this.#readEndpoints(now);
@@ -184,14 +183,14 @@ export class AddressPools implements Addresses {
     return now;
   }
 
-  /** The monotonic clock stops while the machine is suspended, so a lease may have expired unnoticed. */
-  #invalidateLeasesAfterSuspend(now: number): void {
+  /** The monotonic clock stops while the machine is suspended, so the known records may be outdated. */
+  #wakeAfterSuspend(now: number): void {
     const leadMs = wallMs() - now;
     const wasSuspended = leadMs > this.#wallClockLeadMs + SLEPT_MS;
     this.#wallClockLeadMs = leadMs;
     if (!wasSuspended) return;
 
-    for (const { pool } of this.#pools) pool.invalidateLease(now);
+    for (const { pool } of this.#pools) pool.wake(now);
   }
 
   #followEpoch(now: number): void {
@@ -255,7 +254,7 @@ export class AddressPools implements Addresses {
   #afterBurst(): void {
     const now = monotonicMs();
     const delayMs = burstMs(this.#alive.size);
-    const isBystander = this.pools().every(({ pool }) => pool.isBystander(now));
+    const isBystander = this.pools().every(({ pool }) => pool.isBystander());
     const busyDelayMs = this.#pumpedMs + delayMs * BUSY_BURST_SHARE - now;
 
     this.#mayCollide = true;
@@ -343,22 +342,17 @@ export class AddressPools implements Addresses {
     return reclaim(this.#pools, host, this.#clock);
   }
 
-  /** Frees the ranges of removed hosts. Call it every few seconds with all of them. */
-  freeRemoved(hosts: readonly RemovedOwner[]): void {
+  /** Call every few seconds with the hosts that an operator has removed on this host. */
+  freeRemoved(hosts: readonly string[]): void {
+    if (hosts.length === 0) return;
     const now = this.#refreshPools();
-    for (const { pool } of this.#pools) pool.freeRemoved(now, hosts);
-    if (hosts.length > 0) this.#pump();
+    for (const { pool } of this.#pools) for (const host of hosts) pool.freeRemoved(now, host);
+    this.#pump();
   }
 
   /** `hasNewKey`: the host has been reinstalled, so the ranges that it announces now are not meant. */
   unreclaimed(host: string, hasNewKey: boolean): Unreclaimed[] {
-    const isInUse = (networkPool: NetworkPool): boolean => {
-      const record = networkPool.pool.view.peers.get(host)?.allocation;
-      return this.#pools.isAnnounced(networkPool, host) && record?.incarnation !== 0;
-    };
-    const isMeant = (pool: NetworkPool): boolean => !hasNewKey || hasNoLease(pool, host) || !isInUse(pool);
-
-    return unreclaimed([...this.#pools].filter(isMeant), host, hasNewKey);
+    return this.pools().flatMap((pool) => unreclaimed(pool, host, hasNewKey) ?? []);
   }
 
   pools(): NetworkPool[] {
@@ -378,7 +372,7 @@ export class AddressPools implements Addresses {
   giveUp({ network, family }: PoolId): void {
     const now = this.#refreshPools();
     const networkPool = this.#pools.find(network.id, family);
-    networkPool?.pool.giveUp(now);
+    networkPool?.pool.giveUp();
     networkPool?.save(now);
   }
 
@@ -399,10 +393,7 @@ export class AddressPools implements Addresses {
     const now = this.#refreshPools();
     const rows = this.#pools
       .toShow(now, networkId)
-      .flatMap((pool) => [
-        ...podCidrRows(pool, self, endpoints(pool.network.vni)),
-        ...rangesOf(pool, self, now),
-      ]);
+      .flatMap((pool) => [...podCidrRows(pool, self, endpoints(pool.network.vni)), ...rangesOf(pool, self)]);
 
     return rows.sort((a, b) => {
       if (a.host === b.host) return a.family - b.family;
@@ -442,9 +433,10 @@ export class AddressPools implements Addresses {
   }
 
   #findings(pools: readonly NetworkPool[]): Finding[] {
-    const now = this.#refreshPools();
+    this.#refreshPools();
     const alive = new Set(this.#options.alive());
-    return pools.flatMap((pool) => (pool.podCidr === undefined ? addressFindings(pool, now, alive) : []));
+    const ranged = pools.filter(({ podCidr }) => podCidr === undefined);
+    return [...leaseFindings(ranged), ...ranged.flatMap((pool) => addressFindings(pool, alive))];
   }
 
   /** For metrics. */
@@ -458,7 +450,7 @@ export class AddressPools implements Addresses {
 
   /** Totals for metrics, by network name, of both families. */
   totals(): { readonly name: string; readonly owned: number; readonly free: number }[] {
-    const now = this.#refreshPools();
+    this.#refreshPools();
     const totals = new Map<string, { owned: number; free: number }>();
 
     for (const networkPool of this.#pools) {
@@ -468,7 +460,7 @@ export class AddressPools implements Addresses {
 
       const sum = totals.get(network.name) ?? { owned: 0, free: 0 };
       sum.owned += Number(podCidr?.owned ?? total(without(own, docker)));
-      sum.free += Number(podCidr?.free ?? pool.free(now));
+      sum.free += Number(podCidr?.free ?? pool.free());
       totals.set(network.name, sum);
     }
 
@@ -529,7 +521,7 @@ export class CollisionLog {
 
 // Lists the ranges of all hosts in a pool.
 
-function* rangesOf(networkPool: NetworkPool, self: string, now: number): Generator<HostRange> {
+function* rangesOf(networkPool: NetworkPool, self: string): Generator<HostRange> {
   const { pool, family } = networkPool;
   const { view } = pool;
   const text = (block: { base: bigint; bits: number }): string => networkPool.blockText(block);
@@ -552,7 +544,7 @@ function* rangesOf(networkPool: NetworkPool, self: string, now: number): Generat
       docker: docker.map(text),
       guardians: backupHosts.map(({ name }) => name),
       moving: transfers.map(({ block, to }) => ({ cidr: text(block), to })),
-      free: bits === undefined ? String(pool.free(now)) : lowerBoundText(bits),
+      free: bits === undefined ? String(pool.free()) : lowerBoundText(bits),
     };
   }
 }

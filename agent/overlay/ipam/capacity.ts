@@ -1,8 +1,8 @@
 /**
  * Measures how close a pool is to its limits, and finds the members that pause its clean-up.
  *
- * The clean-up is a census (proto/ipam/closed/census.ts): every member confirms its ranges, and the addresses
- * that no member owns become free. A census therefore waits for each member that is down or too old.
+ * The clean-up is a census (proto/ipam/rules/census.ts): every member confirms its ranges, and the addresses
+ * that no member owns become free. A census therefore waits for each member that is down.
  */
 import { anyHolds, merge, sizeOf, total, without } from '../../../proto/ipam/block.ts';
 import { CUT_OFF, hostDown } from '../../platform/base/findings/causes.ts';
@@ -40,32 +40,20 @@ export function capacityOf({ pool }: NetworkPool): Capacity {
 }
 
 /** The members that cannot answer a census. */
-export function censusObstacles({ pool }: NetworkPool): { absent: string[]; older: string[] } {
-  const { closed, self } = pool.view;
-  const others = [...(closed.members?.keys.keys() ?? [])].filter((name) => name !== self).sort();
-  const older = new Set(pool.view.olderHosts());
-
-  return {
-    absent: others.filter((name) => !pool.isAlive(name) && !older.has(name)),
-    older: others.filter((name) => older.has(name)),
-  };
+export function absentMembers({ pool }: NetworkPool): string[] {
+  const { members, self } = pool.view;
+  return [...members.keys.keys()].filter((name) => name !== self && !pool.isAlive(name)).sort();
 }
 
 /** The fix, if addresses without an owner wait for a census that cannot run. */
 export function pausedHint(networkPool: NetworkPool): string | undefined {
   const { pool } = networkPool;
   const { view } = pool;
-  const { absent, older } = censusObstacles(networkPool);
-  if (absent.length === 0 && older.length === 0) return undefined;
+  const absent = absentMembers(networkPool);
+  if (absent.length === 0) return undefined;
   if (!view.hasAllocation || view.unowned().length === 0) return undefined;
 
-  const steps: string[] = [];
-  if (absent.length > 0) steps.push(startOrRemove(absent));
-  if (older.length > 0)
-    steps.push(
-      `Upgrade ${listedHosts(older)} to 0.4.0 or newer, and do not use the setting "range-lease" there.`,
-    );
-
+  const steps = [startOrRemove(absent)];
   const removed = [...view.formerRecords.values()].find(({ name }) => pool.reclaimable(name) !== undefined);
   if (removed !== undefined)
     steps.push(
@@ -98,17 +86,14 @@ const percent = (share: number): string => `${Math.floor(share * 100)} %`;
 
 export function capacityFindings(networkPool: NetworkPool): Finding[] {
   const { pool, network, family } = networkPool;
-  const { view, space } = pool;
+  const { view } = pool;
   const { unavailable, unowned, record } = capacityOf(networkPool);
-  const { absent, older } = censusObstacles(networkPool);
+  const absent = absentMembers(networkPool);
   const where = `network "${network.name}"`;
   const findings: Finding[] = [];
 
-  const isExhausted = unavailable === 1 && space.used.size > 0;
-  // With leases, the ranges of a host that is down return by themselves.
-  const isLow = view.closed.members ? unavailable >= WARN_SHARE : isExhausted;
   // A host without a range has a finding of its own if no donor is up.
-  if (isLow && view.allocation.own.length > 0)
+  if (unavailable >= WARN_SHARE && view.allocation.own.length > 0)
     findings.push({
       check: 'addresses',
       severity: 'warn',
@@ -122,7 +107,7 @@ export function capacityFindings(networkPool: NetworkPool): Finding[] {
     findings.push({
       check: 'addresses',
       severity: 'info',
-      what: `${unowned} IPv${family} addresses of ${where} have no known owner, and their clean-up waits for ${listedHosts([...absent, ...older])}`,
+      what: `${unowned} IPv${family} addresses of ${where} have no known owner, and their clean-up waits for ${listedHosts(absent)}`,
       cure: paused,
     });
 
@@ -131,7 +116,7 @@ export function capacityFindings(networkPool: NetworkPool): Finding[] {
       check: 'addresses',
       severity: 'warn',
       what: `the list of this host's IPv${family} ranges in ${where} takes ${percent(record)} of its size limit, with ${view.allocation.own.length} ranges and ${view.allocation.takenOver.length} takeovers`,
-      cure: `At the limit, this host cannot give or receive ranges. Takeovers are forgotten only in a closed cluster whose members are all up and upgraded, without the setting "range-lease". Otherwise ${recreation(network.name, 'the same subnet')}`,
+      cure: `At the limit, this host cannot give or receive ranges. Takeovers are forgotten only while all members are up. If they are, ${recreation(network.name, 'the same subnet')}`,
     });
 
   return findings;

@@ -33,8 +33,6 @@ export interface AddressesOptions {
   readonly log: Log;
 }
 
-const DEFAULT_LEASE_MS = 24 * 3_600_000;
-
 export class AddressesFeature implements Feature {
   readonly pools: AddressPools;
   readonly routes;
@@ -43,11 +41,16 @@ export class AddressesFeature implements Feature {
 
   constructor(options: AddressesOptions) {
     const { config, state, gossip, reconciler, definitions, isConfigured, log } = options;
-    const parts = { ...options.membership, self: config.nodeName, isNode: config.isKubernetes, state };
+    const membership = new PoolMembership({
+      ...options.membership,
+      self: config.nodeName,
+      isNode: config.isKubernetes,
+      isUp: (name) => isUp(gossip.swim.member(name)),
+      state,
+    });
     const pools = new AddressPools({
       self: config.nodeName,
-      leaseMs: config.rangeLeaseMs ?? DEFAULT_LEASE_MS,
-      membership: config.rangeLeaseMs === undefined ? new PoolMembership(parts) : undefined,
+      membership,
       stateDir: config.stateDir,
       state,
       networks: {
@@ -64,12 +67,10 @@ export class AddressesFeature implements Feature {
           definitions.configured().some(({ owner, value }) => owner === host && value.name === name)),
       replacesCreator({ id, name: network }) {
         const creator = definitions.find(id)?.createdBy ?? '';
-        const members = options.membership.node.members();
-        if (creator === '' || (members.has(creator) && definitions.role.mayUse(network, creator)))
-          return false;
-        return (
-          [...members.keys()].filter((name) => !state.rights.isWorker(name)).sort()[0] === config.nodeName
-        );
+        if (creator === '') return false;
+        const isGone = membership.hasLeft(creator) || !definitions.role.mayUse(network, creator);
+        const administrators = membership.names().filter((name) => !state.rights.isWorker(name));
+        return isGone && administrators.sort()[0] === config.nodeName;
       },
       checkDefined(id) {
         const { made, definers } = definitions.mustResolve(id);

@@ -48,8 +48,7 @@ export class HandOut {
   // Addresses
 
   async request(networkId: string, options: AddressRequest): Promise<string> {
-    const { pools, clock } = this.#options;
-    const pool = pools.get(networkId, options.family);
+    const pool = this.#options.pools.get(networkId, options.family);
     const suffix = `/${widthOf(pool.family) - pool.subnet.bits}`;
     if (options.purpose === 'gateway') return `${gatewayOf(pool, options.address)}${suffix}`;
     const address = options.address === undefined ? undefined : readAddress(pool, options.address);
@@ -67,7 +66,7 @@ export class HandOut {
     // this one.
     if (pool.isRemoved) return this.request(networkId, options);
     // The error names the answers of the other hosts, which stopAsking forgets.
-    const error = noAddressError(pool, clock.now(), 'address', address);
+    const error = noAddressError(pool, 'address', address);
     pool.pool.stopAsking();
     throw error;
   }
@@ -212,7 +211,7 @@ export class HandOut {
       (await pool.until(() => this.#docker(pool, bits, least), REQUEST_MS / 2));
     if (found !== undefined) return found;
     if (pool.isRemoved) return this.dockerRange(networkId, size, family);
-    throw noAddressError(pool, clock.now(), 'block of addresses');
+    throw noAddressError(pool, 'block of addresses');
   }
 
   #docker(pool: NetworkPool, bits: number, least: number): string | undefined {

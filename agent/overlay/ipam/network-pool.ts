@@ -53,7 +53,6 @@ export interface PodCidrs {
 
 export interface PoolDeps extends OutboxDeps {
   readonly self: string;
-  readonly leaseMs: number;
   readonly stateDir: string;
   /** A save in the background has ended. Call `endSave` of the pool, unless the daemon is stopping. */
   readonly onSaved: (pool: NetworkPool, error: Error | undefined) => void;
@@ -79,6 +78,8 @@ export class NetworkPool {
   readonly subnet: Block;
   readonly shared: Block | undefined;
   readonly pool: RangePool;
+  /** The keys of the members by name, as the file had them. */
+  readonly savedPins: ReadonlyMap<string, string>;
   readonly #deps: PoolDeps;
   readonly #file: RangeFile;
   readonly #outbox: PoolOutbox;
@@ -99,6 +100,7 @@ export class NetworkPool {
     this.#deps = deps;
     this.#file = new RangeFile(deps.stateDir, { id: network.id, family, subnet: block }, deps.log);
     const saved = this.#file.read();
+    this.savedPins = saved?.state.pins ?? new Map();
     this.pool = new RangePool(
       now,
       {
@@ -110,7 +112,6 @@ export class NetworkPool {
         reserved: [this.gateway],
         session: Number(deps.state.epoch),
         rng: systemRng(),
-        leaseMs: deps.leaseMs,
         get mayCreate() {
           return network.mayCreate && (deps.isDefinedBy?.(network, deps.self) ?? true);
         },
@@ -168,7 +169,6 @@ export class NetworkPool {
   }
 
   learn(table: number, owner: string, keyHex: string, value: Uint8Array | undefined): void {
-    if (value !== undefined && !this.#isGranted(owner)) return;
     try {
       if (table === TABLE.range) this.pool.learnAllocation(owner, value, true);
       else this.pool.learnReplica(owner, keyHex, value);
@@ -183,16 +183,11 @@ export class NetworkPool {
   }
 
   handleMessage(now: number, from: string, message: Ask | Refuse): void {
-    if (!this.#isGranted(from)) return;
+    if (!this.#deps.state.rights.mayUseNetwork(from, this.network.name)) return;
     this.pool.handleMessage(now, from, message);
     // The sender may have missed our offer, or have refused us because it lacks our record.
     this.#deps.announceTo?.(from);
     if (lacksRecord(message)) this.#deps.sendRecordTo?.(from, this.pool.options.pool);
-  }
-
-  /** A pool with leases has no list of members, so the grant is checked here. */
-  #isGranted(host: string): boolean {
-    return this.#deps.state.rights.mayUseNetwork(host, this.network.name);
   }
 
   /** Sets an address's container; saved with the next change. */
@@ -309,13 +304,11 @@ export class NetworkPool {
     const { name } = this.network;
     const { log } = this.#deps;
     if (event.type === 'took-over') {
-      const isRoutine = this.pool.view.closed.members?.has(event.host) === false;
+      const isRoutine = !this.pool.view.members.has(event.host);
       log[isRoutine ? 'info' : 'warn'](
         { network: name, peer: event.host },
         `taking over the addresses of a host that is gone: ${this.#listed(event.blocks)}`,
       );
-    } else if (event.type === 'restored') {
-      log.info({ network: name, peer: event.from }, 'received address ranges from another host');
     } else if (event.type === 'lost') this.#logLoss(event.reason, event.by);
     else if (event.type === 'duplicate') this.#deps.onDuplicate?.(this.network.id, this.text(event.address));
     else if (event.type === 'regained')
@@ -346,14 +339,10 @@ export class NetworkPool {
       reason === 'taken-over'
         ? 'the addresses of this host were taken over while it was unreachable'
         : 'this host and another created the same address pool separately; the other one is older and is kept';
-    const next =
-      this.pool.view.closed.members === undefined
-        ? '. Restart these containers to give them new addresses'
-        : '. This host requests them from their new owner';
     const names = still.length === 0 ? '' : `; still in use here: ${listed(still, NAMED_MAX)}`;
     this.#deps.log.warn(
       { network: name, peer: by, ...(still.length > 0 && { ips: still.slice(0, NAMED_MAX) }) },
-      `${why}${names}${still.length === 0 ? '' : next}`,
+      `${why}${names}${still.length === 0 ? '' : '. This host requests them from their new owner'}`,
     );
   }
 
@@ -390,12 +379,12 @@ export class NetworkPool {
     return this.#isRemoved;
   }
 
-  /** Whether a live member of a closed cluster was asked, and has not refused for good. */
+  /** Whether a live member was asked, and has not refused for good. */
   get hasBusyDonor(): boolean {
     const { pool } = this;
     const isBusy = ([host, reason]: readonly [string, string]): boolean =>
       pool.isAlive(host) && ['silent', 'record-full', 'other-lineage'].includes(reason);
-    return pool.view.closed.members !== undefined && [...pool.refusals].some(isBusy);
+    return [...pool.refusals].some(isBusy);
   }
 
   isOurs(address: bigint): boolean {

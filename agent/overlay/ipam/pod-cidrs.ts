@@ -28,8 +28,8 @@ export function sharedPartOf(labels: Labels, subnet: string): string | undefined
 }
 
 /**
- * Whether all known ranges keep to a shared part. A host of version 0.3.0 ignores the label, and takes the
- * whole subnet if it has to create the pool again.
+ * Whether all known ranges keep to a shared part. A pool that was created without regard to the label
+ * has the whole subnet.
  */
 export function leavesRoomForPodCidrs({ shared, pool: { view } }: NetworkPool): boolean {
   if (shared === undefined) return false;

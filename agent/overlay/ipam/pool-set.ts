@@ -6,7 +6,6 @@ import { toHex } from '../../../proto/bytes.ts';
 import type { StateChange } from '../../../proto/state/interface.ts';
 import { update } from '../../../proto/maps.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
-import { Members } from '../../../proto/ipam/members.ts';
 import { poolOfKey } from '../../../proto/ipam/records.ts';
 import { parseSubnet } from '../../../proto/prefix.ts';
 import type { Family } from '../../../proto/prefix.ts';
@@ -38,8 +37,7 @@ export interface PoolSetOptions extends PoolDeps {
   /** Names of live hosts, this one included. */
   readonly alive: () => Iterable<string>;
   readonly isSettled: () => boolean;
-  /** Absent if the pools always use leases. */
-  readonly membership?: Pick<PoolMembership, 'keys' | 'roleIn' | 'isMemberIn'> | undefined;
+  readonly membership: Pick<PoolMembership, 'keys' | 'of' | 'recall'>;
 }
 
 type PoolTable = typeof TABLE.range | typeof TABLE.rangeReplica;
@@ -94,7 +92,7 @@ export class PoolSet {
 
   /** Tells the pools the members, and returns whether these have changed. Call it before any other input. */
   updateMembers(now: number): boolean {
-    const keys = this.#options.membership?.keys(now);
+    const keys = this.#options.membership.keys(now);
     if (keys === this.#memberKeys) return false;
     this.#memberKeys = keys;
     for (const pool of this) this.#setMembers(pool);
@@ -114,15 +112,7 @@ export class PoolSet {
   }
 
   #setMembers({ pool, network }: NetworkPool): void {
-    const { membership } = this.#options;
-    const all = this.#memberKeys;
-    const keys = all && new Map([...all].filter(([host]) => membership!.isMemberIn(network.name, host)));
-    pool.setMembers(keys && new Members(keys, membership!.roleIn(network.name)));
-  }
-
-  /** Whether the host's allocation record is visible now. That of a revoked key is not. */
-  isAnnounced({ pool }: NetworkPool, host: string): boolean {
-    return this.#authors.get(`${TABLE.range} ${toHex(pool.options.pool)}`)?.has(host) === true;
+    pool.setMembers(this.#options.membership.of(network.name));
   }
 
   /** Number of pools opened so far. */
@@ -226,6 +216,8 @@ export class PoolSet {
   #open(now: number, key: string, network: PoolNetwork, keys: () => RecordKeys): void {
     try {
       const pool = new NetworkPool(now, network, this.#options);
+      this.#options.membership.recall(pool.savedPins);
+      this.updateMembers(now);
       this.#broken.delete(key);
       this.#pools.set(key, pool);
       this.#opened++;

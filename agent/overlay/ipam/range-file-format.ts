@@ -20,7 +20,7 @@ const guardian = z
   .object({ name: z.string(), life: u32, ledger: u32 })
   .transform(({ name, life, ledger }): BackupHost => ({ name, incarnation: life, storeId: ledger }));
 const gift = z
-  .object({ id: u32, block, to: z.string(), life: u32, session: count, isFirst: z.boolean() })
+  .object({ id: u32, block, to: z.string(), life: u32, session: count })
   .transform(({ life, ...rest }) => ({ ...rest, incarnation: life }));
 const taken = z
   .object({ id: u32, donor: z.string(), donorLife: u32, donorRev: count })
@@ -28,8 +28,7 @@ const taken = z
 const estate = z
   .object({
     rev: count,
-    isRoot: z.boolean(),
-    guardians: z.array(guardian).max(2),
+    guardians: z.array(guardian),
     own: z.array(block),
     gifts: z.array(gift),
     taken: z.array(taken),
@@ -43,26 +42,9 @@ const estate = z
     transfers: gifts,
     accepted,
   }));
-const ward = z
-  .object({
-    life: u32,
-    session: count,
-    beat: count,
-    estate,
-    fromRev: count,
-    isRegistered: z.boolean(),
-    isPromised: z.boolean(),
-    isOver: z.boolean(),
-    isWanted: z.boolean(),
-    ownerKey: z.string().exactOptional(),
-  })
-  .transform(({ life, estate: allocation, isOver, isWanted, ...rest }) => ({
-    ...rest,
-    incarnation: life,
-    allocation,
-    hasEnded: isOver,
-    isReclaimRequested: isWanted,
-  }));
+const replica = z
+  .object({ life: u32, session: count, estate, ownerKey: z.string() })
+  .transform(({ life, estate: allocation, ...rest }) => ({ ...rest, incarnation: life, allocation }));
 
 const poolLineage = z.object({ atMs: count, origin: z.string() });
 
@@ -74,17 +56,10 @@ export const savedPoolSchema = z
     lineage: poolLineage.optional(),
     expected: poolLineage.exactOptional(),
     estate,
-    isSettled: z.boolean(),
-    retained: z.array(z.string()),
-    wasUnbound: z.boolean().exactOptional(),
-    wards: z.record(z.string(), ward),
-    lease: z
-      .object({ savedAtMs: count, untilMs: count, blocks: z.array(block), hadWitnesses: z.boolean() })
-      .exactOptional(),
     inherited: z.array(block).exactOptional(),
-    isEndless: z.boolean().exactOptional(),
-    /** Replicas without a lease. Earlier releases ignore this key, and so never take them over. */
-    endlessReplicas: z.record(z.string(), ward).optional(),
+    unconfirmedBy: z.array(u32).exactOptional(),
+    pins: z.array(z.tuple([z.string().min(1), z.string().regex(/^[0-9a-f]{64}$/)])).optional(),
+    endlessReplicas: z.record(z.string(), replica).optional(),
     released: z.record(z.string(), z.object({ incarnation: u32, rev: count })).optional(),
     share: block.exactOptional(),
     formerDocker: block.exactOptional(),
@@ -96,52 +71,59 @@ export const savedPoolSchema = z
       life,
       lineage,
       estate: allocation,
-      wards,
       endlessReplicas,
       released,
-      isEndless,
+      pins,
       expendable,
       ...rest
     }): SavedPool => ({
       ...rest,
       ...(released && { released: new Map(Object.entries(released)) }),
-      ...(isEndless !== undefined && { isLeaseless: isEndless }),
+      ...(pins && { pins: new Map(pins) }),
       ...(expendable && { prunable: expendable }),
       storeId: ledger,
       incarnation: life,
       lineage,
       allocation,
-      replicas: new Map(Object.entries({ ...wards, ...endlessReplicas })),
+      replicas: new Map(Object.entries(endlessReplicas ?? {})),
     }),
   );
 
+/**
+ * Until 0.10.0: these keys mean nothing, but 0.8.0 requires them. On Kubernetes, its daemon resumes from the
+ * same files if its successor fails.
+ */
+const PREVIOUS_KEYS = {
+  pool: { isSettled: true, retained: [], wards: {} },
+  replica: { beat: 0, fromRev: 0, isRegistered: true, isPromised: false, isOver: false, isWanted: false },
+  allocation: { isRoot: false },
+  transfer: { isFirst: false },
+} as const;
+
 /** Converts the saved state to the format that `savedPoolSchema` reads, except that blocks remain objects. */
 export function savedPoolContent(saved: SavedPool): object {
-  const { storeId, incarnation, allocation, replicas, released, isLeaseless, prunable, ...rest } = saved;
-  const wards = [...replicas].map(([name, replica]) => {
-    const { incarnation: life, allocation: copy, hasEnded, isReclaimRequested, ...flags } = replica;
-    const estateOf = allocationContent(copy);
-    return [
-      name,
-      { ...flags, life, estate: estateOf, isOver: hasEnded, isWanted: isReclaimRequested },
-    ] as const;
+  const { storeId, incarnation, allocation, replicas, released, prunable, pins, ...rest } = saved;
+  const copies = Array.from(replicas, ([name, { incarnation: life, allocation: copy, ...others }]) => {
+    return [name, { ...PREVIOUS_KEYS.replica, ...others, life, estate: allocationContent(copy) }] as const;
   });
-  const leaseless = wards.filter(([, { ownerKey }]) => ownerKey !== undefined);
   return {
+    ...PREVIOUS_KEYS.pool,
     ...rest,
-    isEndless: isLeaseless,
+    // The migration takes an allocation without this key for one with a lease.
+    isEndless: incarnation !== 0,
     expendable: prunable,
     ledger: storeId,
     life: incarnation,
     estate: allocationContent(allocation),
-    wards: Object.fromEntries(wards.filter(([, { ownerKey }]) => ownerKey === undefined)),
-    ...(leaseless.length > 0 && { endlessReplicas: Object.fromEntries(leaseless) }),
+    ...(copies.length > 0 && { endlessReplicas: Object.fromEntries(copies) }),
     ...(released && { released: Object.fromEntries(released) }),
+    ...(pins && { pins: [...pins] }),
   };
 }
 
 function allocationContent({ backupHosts, transfers, accepted, takenOver, ...rest }: Allocation): object {
   return {
+    ...PREVIOUS_KEYS.allocation,
     ...rest,
     closed: takenOver,
     guardians: backupHosts.map(({ name, incarnation, storeId }) => ({
@@ -149,7 +131,11 @@ function allocationContent({ backupHosts, transfers, accepted, takenOver, ...res
       life: incarnation,
       ledger: storeId,
     })),
-    gifts: transfers.map(({ incarnation, ...transfer }) => ({ ...transfer, life: incarnation })),
+    gifts: transfers.map(({ incarnation, ...transfer }) => ({
+      ...PREVIOUS_KEYS.transfer,
+      ...transfer,
+      life: incarnation,
+    })),
     taken: accepted.map(({ donorIncarnation, ...transfer }) => ({
       ...transfer,
       donorLife: donorIncarnation,

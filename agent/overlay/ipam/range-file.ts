@@ -2,8 +2,8 @@
  * Stores this host's allocation in a pool and the addresses in use, in one file for each pool. It is written
  * before the change is announced.
  *
- * A damaged file is set aside. The host then starts without ranges. With a lease, it restores them from its
- * backup hosts.
+ * A damaged file is set aside. The host then starts without ranges, and regains the addresses of its
+ * containers.
  */
 import { join } from 'node:path';
 import { z } from 'zod';

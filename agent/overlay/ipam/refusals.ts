@@ -4,12 +4,12 @@ import type { ReclaimAnswer } from '../../../proto/ipam/pool/range-pool.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { listedHosts } from '../../platform/base/findings/limits.ts';
 import { hostWord, pausedHint, shortageFix } from './capacity.ts';
-import { awaitingMembers, otherOwners, unconfirmed } from './findings.ts';
+import { awaitingMembers, leaseFix, otherOwners } from './findings.ts';
 import type { NetworkPool } from './network-pool.ts';
 
 const REASON_TEXTS = {
   'unknown-pool': 'does not know the network',
-  'not-ready': 'is waiting for an answer from its backup host, or from other members',
+  'not-ready': 'is waiting for the records of other members',
   'nothing-free': 'has no free address',
   'backup-host-away': 'cannot transfer addresses while its backup host is unreachable',
   'record-full': 'its range is too fragmented to transfer a part',
@@ -17,8 +17,7 @@ const REASON_TEXTS = {
   'not-mine': 'does not own it',
   'address-taken': 'has it in use',
   'other-lineage': 'has a pool that was created separately',
-  'copy-unsure':
-    'has a copy of the range from before the disk of this host was lost, but the copy may be outdated; if no other host has joined since, run "overlayd networks reclaim HOST" with the name of this host there',
+  unused: 'has refused',
   silent: 'did not answer',
 } as const;
 
@@ -75,7 +74,7 @@ export function reclaimRefusal(
   const { name } = pool.network;
   if (answer?.done === false && answer.reason === 'alive')
     return new OverlaydError('OVL_RECLAIM_ALIVE', `host "${host}" is still active`, {
-      hint: 'Stop overlayd there first and wait ten seconds.',
+      hint: 'Stop overlayd there first.',
     });
   if (answer?.done === false && answer.reason === 'not-our-replica') {
     const { backupHost } = answer;
@@ -94,37 +93,31 @@ export function reclaimRefusal(
     'OVL_RECLAIM_WAITING',
     `the ranges of "${host}" in network "${name}" were not taken over`,
     {
-      hint: "The host with the second copy, or this host's own backup host, has not answered. Bring it back, or wait until its lease ends.",
+      hint: 'This host waits for other members, or its list of ranges is full. Run "overlayd doctor" here, or this command on another host.',
     },
   );
 }
 
 /** Explains why no address, or not this one, could be allocated. */
-export function noAddressError(
-  pool: NetworkPool,
-  now: number,
-  noun: string,
-  address?: bigint,
-): OverlaydError {
+export function noAddressError(pool: NetworkPool, noun: string, address?: bigint): OverlaydError {
   const what = address === undefined ? noun : `${noun} ${pool.text(address)}`;
   const { name } = pool.network;
   const { view } = pool.pool;
-  if (pool.pool.awaited.length > 0) return awaitingMembers(pool, what);
+  const awaiting = awaitingMembers(pool, what);
+  if (awaiting !== undefined) return awaiting;
   const refusals = [...pool.pool.refusals].map(([host, reason]) => `${host}: ${REASON_TEXTS[reason]}`);
-  if (view.hasAllocation && !view.closed.isLeaseless && !view.isValid(now))
-    return unconfirmed(pool, now, what);
   const isOnlyOwner =
     view.allocation.own.length > 0 && otherOwners(pool).length + view.unowned().length === 0;
   const hasAskedAll =
-    refusals.length > 0 || (isOnlyOwner && address === undefined && pool.pool.free(now) === 0n);
+    refusals.length > 0 || (isOnlyOwner && address === undefined && pool.pool.free() === 0n);
   if (hasAskedAll && [...pool.pool.refusals.values()].every((reason) => reason === 'nothing-free')) {
     return new OverlaydError('OVL_ADDRESSES_EXHAUSTED', `no ${what} is free in network "${name}"`, {
-      hint: shortageFix(pool),
+      hint: leaseFix([pool]) ?? shortageFix(pool),
     });
   }
   const asked = refusals.length === 0 ? missingOwners(pool, address) : refusals.join('; ');
   return new OverlaydError('OVL_ADDRESSES_NONE', `no ${what} for network "${name}": ${asked}`, {
-    hint: fixOf(pool, address),
+    hint: leaseFix([pool]) ?? fixOf(pool, address),
   });
 }
 

@@ -236,7 +236,7 @@ export class NetworkAdmission implements NetworkPort {
   #freedPools({ pools }: Survey): Pool[] {
     return this.#parts.addresses.pools().filter(({ network, family, pool: { view } }) => {
       const theirs = pools.find((pool) => pool.network === network.id && pool.family === family);
-      if (theirs === undefined || view.closed.members === undefined || !view.hasAllocation) return false;
+      if (theirs === undefined || !view.hasAllocation) return false;
       return !theirs.incarnations.includes(view.incarnation);
     });
   }
@@ -255,7 +255,7 @@ export class NetworkAdmission implements NetworkPort {
 function surveyOf({ network, family, pool: { view } }: Pool): SurveyedPool | [] {
   const records = [view.record(), ...Array.from(view.peers.values(), ({ allocation }) => allocation)];
   const held = records.flatMap((record) => (record === undefined || record.incarnation === 0 ? [] : record));
-  const lineage = held[0]?.lineage ?? view.closed.expected;
+  const lineage = held[0]?.lineage ?? view.expected;
   if (lineage === undefined) return [];
   const takenOver = new Set(held.flatMap(({ allocation }) => allocation.takenOver));
   const incarnations = held.map(({ incarnation }) => incarnation).filter((each) => !takenOver.has(each));

@@ -66,7 +66,7 @@ async function remove(
   if (problems.length === 0) print(`${printable(name)} is removed\n`);
   for (const { network, waitsFor } of left.ranges) {
     if (waitsFor === undefined) continue;
-    const note = `its addresses in network ${network} become free when these hosts are up and upgraded, or removed: ${listedHosts(waitsFor)}. To free them now, run "overlayd networks reclaim ${name}".`;
+    const note = `its addresses in network ${network} become free when these hosts are up or removed: ${listedHosts(waitsFor)}. To free them now, run "overlayd networks reclaim ${name}".`;
     print(`${printable(note)}\n`);
   }
   for (const problem of problems) context.err(`${printable(problem)}\n`);

@@ -8,8 +8,6 @@
  */
 import { z } from 'zod';
 import { encodeText, fromHex, toHex } from '../../../proto/bytes.ts';
-import type { RemovedOwner } from '../../../proto/ipam/pool/range-pool.ts';
-import { KEY_BYTES } from '../../../proto/signing.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
 import { KEY_MAX_BYTES } from '../../../proto/state/records/record.ts';
 import type { State } from '../../../proto/state/replica/state.ts';
@@ -32,7 +30,7 @@ import { removalRoutes } from './api.ts';
 import type { Removal } from './api.ts';
 
 export interface RemovalOptions {
-  readonly state: Pick<State, 'put' | 'delete' | 'records' | 'identities'>;
+  readonly state: Pick<State, 'put' | 'delete' | 'identities'>;
   readonly gossip: { touch(): void };
   readonly identities: Pick<IdentityControl, 'revokeOnce' | 'checkKeepsPermanentHost'>;
   readonly keyring: Pick<KeyringFeature, 'oldKeyHolders'>;
@@ -43,7 +41,7 @@ export interface RemovalOptions {
 }
 
 /**
- * By then the default lease has ended, and a closed cluster regards any revocation as a removal. The extra
+ * By then the address pools regard any revocation as a removal. The extra
  * hours are for a host that has slept, and has yet to learn the age of the revocation.
  */
 const RECORD_KEPT_MS = RECENT_MS + 2 * 3_600_000;
@@ -157,23 +155,8 @@ export class RemovalFeature implements Feature {
   }
 
   #reclaimRemoved(): void {
-    const { state, addresses } = this.#options;
     this.#withdrawEnded();
-    const hosts: RemovedHost[] = [];
-    for (const { key, value } of state.records(0, TABLE.removal)) {
-      const keyHex = toHex(value.subarray(0, KEY_BYTES));
-      if (value.length < KEY_BYTES || !state.identities.isRevokedKey(keyHex)) continue;
-      const name = Buffer.from(value.length > KEY_BYTES ? value.subarray(KEY_BYTES) : key).toString();
-      hosts.push({ name, key: keyHex });
-    }
-    // A later host with the name keeps its ranges, even while it is revoked.
-    const keys = new Set(hosts.map(({ key }) => key));
-    const removed = hosts.map(({ name, key }): RemovedOwner => ({
-      name,
-      hasNewKey: !keys.has(state.identities.keyOf(name) ?? key),
-      isCreator: this.#written.has(key),
-    }));
-    addresses.freeRemoved(removed);
+    this.#options.addresses.freeRemoved(Array.from(this.#written.values(), ({ name }) => name));
   }
 }
 

@@ -2,6 +2,10 @@
 
 /** The step that the user must take, by the setting's key, which is also the name of its flag. */
 export const REMOVED_SETTINGS: ReadonlyMap<string, string> = new Map([
+  [
+    'range-lease',
+    'Delete it on all hosts. A host keeps its addresses until you remove it with "overlayd peers rm HOST".',
+  ],
   ['wire-version', 'Delete it on all hosts, which always negotiate the protocol version.'],
 ]);
 

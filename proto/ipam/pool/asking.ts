@@ -3,11 +3,10 @@
  * When all have refused or timed out, it starts over after a pause that doubles each time.
  */
 import { backoffMs } from '../../backoff.ts';
-import { isEmpty, isSameLineage } from '../allocation.ts';
+import { isEmpty } from '../allocation.ts';
 import type { Refusal } from '../ask.ts';
 import { anyHolds } from '../block.ts';
 import type { Block } from '../block.ts';
-import { earliestLineage } from '../replication/backup-hosts.ts';
 import type { PoolState } from '../state/pool-state.ts';
 
 /** How long to wait for a donor. A transfer needs two disk writes and three messages. */
@@ -18,7 +17,7 @@ const REASONS_MAX = 64;
 const RICH_ROUNDS = 2;
 /** The refusals of a donor that many new hosts ask at once. */
 const BUSY: readonly unknown[] = ['record-full', 'other-lineage'] satisfies Refusal[];
-/** In a closed cluster, so many rounds do not count if the donor is busy, or its record has not arrived. */
+/** So many rounds do not count if the donor is busy, or its record has not arrived. */
 const BUSY_ROUNDS = 40;
 
 export interface Question {
@@ -105,12 +104,10 @@ export class Asking {
   }
 
   #donors(alive: ReadonlySet<string>, address: bigint | undefined, bits = -Infinity): string[] {
-    const lineage = this.#state.lineage ?? earliestLineage(this.#state);
-    if (lineage === undefined) return [];
     const donors: { name: string; freeBits: number; own: readonly Block[] }[] = [];
     for (const [name, { allocation: record }] of this.#state.peers) {
-      if (record?.lineage === undefined || !isSameLineage(record.lineage, lineage)) continue;
-      if (alive.has(name) && name !== this.#state.self && !isEmpty(record))
+      if (record === undefined || !this.#state.sharesLineage(record)) continue;
+      if (alive.has(name) && !isEmpty(record))
         donors.push({ name, freeBits: record.freeBits, own: record.allocation.own });
     }
     // A rich host that refuses is usually busy with other transfers, so the others are not asked at once.

@@ -2,7 +2,7 @@
 import type { Ask, Refusal } from '../ask.ts';
 import { anyHolds, intersect, total } from '../block.ts';
 import type { Block } from '../block.ts';
-import { nextBlockBits } from '../closed/reserve.ts';
+import { nextBlockBits } from '../rules/reserve.ts';
 import type { Space } from '../space.ts';
 import type { PoolState } from '../state/pool-state.ts';
 import { Asking } from './asking.ts';
@@ -44,10 +44,10 @@ export class Demand {
   }
 
   /** `bits` is the least size of the block. */
-  needMore(now: number, why: Shortage, bits = 0): void {
+  needMore(why: Shortage, bits = 0): void {
     const more = this.#more;
     if (more === undefined || (more.why === 'low' && why === 'empty') || bits > more.bits)
-      this.#more = { why, owned: total(this.#state.usable(now)), bits };
+      this.#more = { why, owned: total(this.#state.usable()), bits };
   }
 
   needAddress(address: bigint): void {
@@ -71,40 +71,38 @@ export class Demand {
 
   /** Counts the free addresses, and requests more if few are left. */
   count(now: number): void {
-    const { committedOwn, closed, hasAllocation } = this.#state;
-    const available = closed.available ?? committedOwn;
+    const { available, preferred } = this.#state;
     if (now < this.#countedMs + COUNT_MS && available === this.#state.counted) return;
     this.#countedMs = now;
-    const blocks = this.#state.forEndpoints(now);
+    const blocks = this.#state.forEndpoints();
     const free = this.#space.count(blocks);
     // Announcing only the creator's share keeps requests for the reserve from draining it.
-    const offered = (closed.preferred && this.#space.count(intersect(blocks, [closed.preferred]))) || free;
-    this.#state.setCount(available, offered > 0n ? offered.toString(2).length - 1 : -1);
-    const isLow = hasAllocation && free * 8n < total(blocks);
+    const offered = (preferred && this.#space.count(intersect(blocks, [preferred]))) || free;
+    this.#state.setFreeBits(offered > 0n ? offered.toString(2).length - 1 : -1);
+    const isLow = free * 8n < total(blocks);
     if (!isLow || now < this.#lowUntilMs) return;
     this.#lowUntilMs = now + LOW_PAUSE_MS;
-    if (this.#more === undefined) this.needMore(now, 'low');
+    if (this.#more === undefined) this.needMore('low');
   }
 
   /** The next request, if one is due. */
   poll(now: number, alive: ReadonlySet<string>): { readonly to: string; readonly ask: Ask } | undefined {
     if (!this.isOpen) return undefined;
-    const { hasAllocation, session, incarnation, options } = this.#state;
-    const { members } = this.#state.closed;
-    const usable = this.#state.forEndpoints(now);
+    const { session, incarnation, options } = this.#state;
+    const usable = this.#state.forEndpoints();
     if (this.#address !== undefined && anyHolds(usable, this.#address)) this.#address = undefined;
-    if (this.#more !== undefined && this.#isMet(now, this.#more, usable)) this.#more = undefined;
+    if (this.#more !== undefined && this.#isMet(this.#more, usable)) this.#more = undefined;
     if (this.#more?.why === 'low' && this.#more.bits === 0 && !this.#hasRicherHost(alive))
       this.#more = undefined;
     if (!this.isOpen) {
       this.#asking.reset();
       return undefined;
     }
-    // Wait for a valid lease before asking. Our own blocks are unusable until then, but may be sufficient.
-    if ((hasAllocation || members !== undefined) && !this.#state.isValid(now)) return undefined;
-    const isSized = members !== undefined && this.#address === undefined;
+    // Our own blocks are unusable until this host is ready, but may be sufficient.
+    if (!this.#state.isReady) return undefined;
+    const isSized = this.#address === undefined;
     const bits = isSized ? Math.max(nextBlockBits(this.#state), this.#more!.bits) : undefined;
-    const question = this.#asking.poll(now, alive, hasAllocation ? this.#address : undefined, bits);
+    const question = this.#asking.poll(now, alive, this.#address, bits);
     if (question === undefined) return undefined;
     const { to, address } = question;
     return {
@@ -133,8 +131,8 @@ export class Demand {
     return this.#state.others().some(({ name, record }) => alive.has(name) && record.freeBits > freeBits + 1);
   }
 
-  #isMet(now: number, { why, owned }: { why: Shortage; owned: bigint }, usable: Block[]): boolean {
-    if (total(this.#state.usable(now)) > owned) return true;
+  #isMet({ why, owned }: { why: Shortage; owned: bigint }, usable: Block[]): boolean {
+    if (total(this.#state.usable()) > owned) return true;
     return why === 'empty' ? this.#space.hasFree(usable) : this.#asking.rounds > 0;
   }
 }

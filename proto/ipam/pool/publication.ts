@@ -1,7 +1,6 @@
 /** Writes this host's records of a pool when their content has changed. */
-import type { AllocationRecord, ReplicaRecord, ReplicaStatus } from '../allocation.ts';
-import { releaseAnswer } from '../closed/independence.ts';
-import { witnessAnswer } from '../leases/resumption.ts';
+import type { AllocationRecord, ReplicaRecord } from '../allocation.ts';
+import { releaseAnswer } from '../rules/independence.ts';
 import { encodeAllocationRecord, encodeReplicaRecord, replicaKey } from '../records.ts';
 import type { PoolState } from '../state/pool-state.ts';
 import type { Replica } from '../state/saved.ts';
@@ -31,7 +30,7 @@ export class Publication {
   }
 
   /** Call only after the state was saved. */
-  take(now: number): RecordWrite[] {
+  take(): RecordWrite[] {
     const { family } = this.#state.options;
     const writes: RecordWrite[] = [];
     const record = this.#state.record();
@@ -42,14 +41,11 @@ export class Publication {
     const names = new Set([
       ...this.#answers.keys(),
       ...this.#state.replicas.keys(),
-      ...this.#state.closed.released.keys(),
+      ...this.#state.released.keys(),
     ]);
-    for (const [name, { allocation }] of this.#state.peers) if (allocation?.needsWitnesses) names.add(name);
     for (const name of names) {
       const replica = this.#state.replicas.get(name);
-      const answer = replica
-        ? answerTo(now, this.#state, name, replica)
-        : (releaseAnswer(this.#state, name) ?? witnessAnswer(this.#state, name));
+      const answer = replica ? answerTo(this.#state, name, replica) : releaseAnswer(this.#state, name);
       if (isSame(answer, this.#answers.get(name))) continue;
       if (answer === undefined) this.#answers.delete(name);
       else this.#answers.set(name, answer);
@@ -71,41 +67,21 @@ function isSame<T extends AllocationRecord | ReplicaRecord>(a: T | undefined, b:
   );
 }
 
-/**
- * Our answer to the owner of a replica. A new host gets none until we have committed the transfer of its
- * first block.
- */
-function answerTo(now: number, state: PoolState, name: string, replica: Replica): ReplicaRecord | undefined {
-  const { lineage } = state;
-  if (lineage === undefined || (!replica.isRegistered && replica.fromRev > state.committedRev))
-    return undefined;
-  const { session, incarnation, beat, isReclaimRequested, allocation } = replica;
-  const status = statusOf(state, name, replica);
-  // Without a valid lease this host may have been taken over, so its replica may be outdated and must not be
-  // restored.
-  if (status === 'restore' && replica.isRegistered && !state.isValid(now)) return undefined;
-  const copy = status === 'stored' ? undefined : allocation;
-  const backupHost = state.asBackupHost;
+/** Our answer to the owner of a replica. */
+function answerTo(state: PoolState, owner: string, replica: Replica): ReplicaRecord | undefined {
+  const { session, incarnation, allocation } = replica;
+  const record = state.peers.get(owner)?.allocation;
+  const isBehind = record?.session === session && record.allocation.rev < allocation.rev;
+  // A host that is not ready may have been taken over, so its replica may be outdated.
+  if (state.lineage === undefined || (isBehind && !state.isReady)) return undefined;
   return {
-    owner: name,
-    status,
+    owner,
+    status: isBehind ? 'restore' : 'stored',
     session,
     incarnation,
-    lineage,
-    backupHost,
-    beat,
-    isReclaimRequested,
+    lineage: state.lineage,
+    backupHost: state.asBackupHost,
     rev: allocation.rev,
-    allocation: copy,
+    allocation: isBehind ? allocation : undefined,
   };
-}
-
-function statusOf(state: PoolState, name: string, replica: Replica): ReplicaStatus {
-  if (replica.isPromised) return 'promised';
-  // Never ask the owner to restore an incarnation that it has abandoned.
-  if (replica.hasEnded) return 'stored';
-  if (!replica.isRegistered) return 'restore';
-  const record = state.peers.get(name)?.allocation;
-  if (record === undefined || record.session !== replica.session) return 'stored';
-  return record.incarnation === 0 || record.allocation.rev < replica.allocation.rev ? 'restore' : 'stored';
 }

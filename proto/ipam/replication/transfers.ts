@@ -4,8 +4,7 @@
  *
  * 1. In one revision, the donor removes the block from its allocation and lists the transfer.
  * 2. When that revision is committed, the receiver adds the block and lists the transfer as accepted.
- * 3. When the receiver's revision is committed, or at once if the receiver has no lease, the donor stops
- *    listing the transfer.
+ * 3. When the donor sees that, it stops listing the transfer.
  * 4. When that revision is committed too, the receiver forgets the transfer.
  *
  * A delayed copy of the offer must not be accepted again after step 4. Within a session, the receiver ignores
@@ -18,14 +17,13 @@
  * - The receiver's record has no room. The receiver then starts a new session (PoolState.decline), whose
  *   committed record proves that the transfer was not accepted.
  */
-import { NO_ALLOCATION, isCommitted } from '../allocation.ts';
+import { isCommitted } from '../allocation.ts';
 import type { AcceptedTransfer, Allocation, AllocationRecord, Transfer } from '../allocation.ts';
 import type { Refusal } from '../ask.ts';
 import { isInside, merge, without } from '../block.ts';
 import type { Block } from '../block.ts';
 import { ROOMY, bytesOf, withTransfer } from '../room.ts';
 import type { PoolState } from '../state/pool-state.ts';
-import { newOwnerOf } from './backup-hosts.ts';
 
 /** Limited because each takes space in the record. */
 const TRANSFERS_MAX = 16;
@@ -48,8 +46,7 @@ export function settleTransfers(state: PoolState): void {
 /** Offers the transfer to the receiver's new session, if the old one did not accept it. */
 function readdress(state: PoolState, transfer: Transfer): void {
   const theirs = state.peers.get(transfer.to)?.allocation;
-  if (transfer.isFirst || theirs?.incarnation !== transfer.incarnation || theirs.session <= transfer.session)
-    return;
+  if (theirs?.incarnation !== transfer.incarnation || theirs.session <= transfer.session) return;
   const next = { ...transfer, session: theirs.session };
   state.change({
     transfers: state.allocation.transfers.map((each) => (each === transfer ? next : each)),
@@ -57,31 +54,19 @@ function readdress(state: PoolState, transfer: Transfer): void {
 }
 
 function outcomeOf(state: PoolState, transfer: Transfer): 'accepted' | 'returned' | undefined {
-  // A transfer to ourselves is listed here only because we took over its donor.
-  if (transfer.to === state.self && transfer.incarnation === state.incarnation)
-    return isAccepted(state.allocation.accepted, transfer) ? 'accepted' : 'returned';
   const theirs = state.peers.get(transfer.to)?.allocation;
-  if (theirs !== undefined && theirs.incarnation === transfer.incarnation) {
-    if (transfer.isFirst) return 'accepted';
-    const isStored = isCommitted(theirs) || theirs.isLeaseless === true;
-    if (isStored && isAccepted(theirs.allocation.accepted, transfer)) return 'accepted';
-    if (isCommitted(theirs)) {
-      const isNextRun = theirs.session > transfer.session;
-      if (isNextRun && receivedBytes(state, theirs, transfer) > state.recordMaxBytes) return 'returned';
-    }
+  if (theirs?.incarnation === transfer.incarnation) {
+    if (isAccepted(theirs.allocation.accepted, transfer)) return 'accepted';
+    const isNextRun = isCommitted(theirs) && theirs.session > transfer.session;
+    if (isNextRun && receivedBytes(state, theirs, transfer) > state.recordMaxBytes) return 'returned';
   }
-  if (state.allocation.takenOver.includes(transfer.incarnation)) {
-    return isAccepted(state.allocation.accepted, transfer)
-      ? 'accepted'
-      : transfer.isFirst
-        ? undefined
-        : 'returned';
-  }
-  const newOwner = newOwnerOf(state, transfer.incarnation);
-  if (newOwner === undefined || transfer.isFirst) return undefined;
-  return isAccepted(state.peers.get(newOwner)!.allocation!.allocation.accepted, transfer)
-    ? 'accepted'
-    : 'returned';
+
+  const newOwner = state.newOwners.get(transfer.incarnation);
+  const heir = state.allocation.takenOver.includes(transfer.incarnation)
+    ? state.allocation
+    : state.peers.get(newOwner ?? '')?.allocation?.allocation;
+  if (heir === undefined) return undefined;
+  return isAccepted(heir.accepted, transfer) ? 'accepted' : 'returned';
 }
 
 const isAccepted = (accepted: readonly AcceptedTransfer[], transfer: Transfer): boolean =>
@@ -89,24 +74,22 @@ const isAccepted = (accepted: readonly AcceptedTransfer[], transfer: Transfer): 
 
 /** Accepts transfers that other hosts offer us. */
 export function acceptTransfers(state: PoolState): void {
-  if (!state.hasAllocation) return;
   for (const [donor, { allocation: record }] of state.peers) {
-    if (record === undefined || donor === state.self || !isCommitted(record) || !state.sharesLineage(record))
-      continue;
-    // The new owner of that incarnation decides about its transfers.
-    if (state.isOver(record)) continue;
+    if (record === undefined || !isCommitted(record) || !state.sharesLineage(record)) continue;
+    // A census finds the blocks that an incarnation was still offering at its end.
+    if (state.hasEnded(record.incarnation)) continue;
     for (const transfer of record.allocation.transfers)
       if (isForUs(state, transfer)) take(state, donor, record, transfer);
   }
 }
 
 /** Whether this run of this host may accept the transfer, and has not done so yet. */
-export function isForUs(state: PoolState, transfer: Transfer): boolean {
+function isForUs(state: PoolState, transfer: Transfer): boolean {
   const isToUs =
     transfer.to === state.self &&
     transfer.incarnation === state.incarnation &&
     transfer.session === state.session;
-  return isToUs && !transfer.isFirst && !isAccepted(state.allocation.accepted, transfer);
+  return isToUs && !isAccepted(state.allocation.accepted, transfer);
 }
 
 function take(state: PoolState, donor: string, record: AllocationRecord, transfer: Transfer): void {
@@ -120,35 +103,29 @@ function take(state: PoolState, donor: string, record: AllocationRecord, transfe
   else state.decline(transfer.id);
 }
 
-/** Forgets accepted transfers that the donor, or the host that took it over, no longer offers. */
+/** Forgets the accepted transfers that their donors no longer offer. */
 export function forgetAccepted(state: PoolState): void {
-  if (!state.hasAllocation) return;
-  for (const entry of state.allocation.accepted) {
-    const next = followUp(state, entry);
-    if (next === entry) continue;
-    const accepted = state.allocation.accepted.flatMap((each) => (each === entry ? (next ?? []) : each));
-    state.change({ accepted });
-  }
+  if (!state.members.has(state.self)) return;
+  const accepted = state.allocation.accepted.filter((entry) => mayBeOffered(state, entry));
+  if (accepted.length < state.allocation.accepted.length) state.change({ accepted });
 }
 
-function followUp(state: PoolState, entry: AcceptedTransfer): AcceptedTransfer | undefined {
-  if (
-    state.allocation.takenOver.includes(entry.donorIncarnation) ||
-    entry.donorIncarnation === state.incarnation
-  ) {
-    // We took over the donor, so its offer would be among our transfers.
-    return state.allocation.transfers.some(({ id }) => id === entry.id) ? entry : undefined;
+/** A host that takes a donor over does not repeat its offers. */
+function mayBeOffered(
+  state: PoolState,
+  { id, donor, donorIncarnation, donorRev }: AcceptedTransfer,
+): boolean {
+  if (state.hasEnded(donorIncarnation)) return false;
+  const owner = state.owners().find(({ record }) => record.incarnation === donorIncarnation);
+  if (owner !== undefined) {
+    const { allocation } = owner.record;
+    const isSince = isCommitted(owner.record) && allocation.rev > donorRev;
+    return !isSince || allocation.transfers.some((transfer) => transfer.id === id);
   }
-  const record = state.peers.get(entry.donor)?.allocation;
-  if (record?.incarnation === entry.donorIncarnation) {
-    const isOffered = record.allocation.transfers.some(({ id }) => id === entry.id);
-    const isSince = isCommitted(record) && record.allocation.rev > entry.donorRev;
-    return isSince && !isOffered ? undefined : entry;
-  }
-  const newOwner = newOwnerOf(state, entry.donorIncarnation);
-  if (newOwner === undefined) return entry;
-  const { incarnation, allocation } = state.peers.get(newOwner)!.allocation!;
-  return { id: entry.id, donor: newOwner, donorIncarnation: incarnation, donorRev: allocation.rev - 1 };
+
+  // A silent member may be the donor under a new name.
+  if (!state.members.has(donor)) return state.silentMembers().length > 0;
+  return (state.peers.get(donor)?.allocation?.incarnation ?? 0) === 0;
 }
 
 /**
@@ -164,7 +141,7 @@ export function offer(
 ): Refusal | undefined {
   const { incarnation, session } = theirs;
   const id = state.random();
-  const choices = blocks.map((block): Transfer => ({ id, block, to, incarnation, session, isFirst: false }));
+  const choices = blocks.map((block): Transfer => ({ id, block, to, incarnation, session }));
   const roomyBytes = state.recordMaxBytes * ROOMY;
   const isRoomy = (transfer: Transfer): boolean =>
     state.bytesWith(sent(state, transfer)) <= roomyBytes &&
@@ -183,30 +160,6 @@ function receivedBytes(
 ): number {
   const next = withTransfer(theirs.allocation, transfer, { name: self, incarnation, rev: allocation.rev });
   return bytesOf(transfer.to, { ...theirs, allocation: { ...theirs.allocation, ...next } }, options.family);
-}
-
-/** Offers a host its first block, and becomes its backup host. */
-export function offerFirst(
-  now: number,
-  state: PoolState,
-  to: string,
-  session: number,
-  block: Block,
-): Refusal | undefined {
-  const incarnation = state.random();
-  if (!send(state, { id: incarnation, block, to, incarnation, session, isFirst: true })) return 'record-full';
-  const allocation = { ...NO_ALLOCATION, rev: 1, backupHosts: [state.asBackupHost], own: [block] };
-  const flags = { isRegistered: false, isPromised: false, hasEnded: false, isReclaimRequested: false };
-  state.replicas.set(to, {
-    incarnation,
-    session,
-    beat: 0,
-    allocation,
-    fromRev: state.allocation.rev,
-    ...flags,
-  });
-  state.lease.lastSeenMs.set(to, now);
-  return undefined;
 }
 
 function send(state: PoolState, transfer: Transfer): boolean {

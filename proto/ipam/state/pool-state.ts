@@ -1,7 +1,7 @@
 /**
  * This host's state in one pool: its allocation, the replicas that it keeps, and the records of other hosts.
- * range-pool.ts defines the terms. The rules of both protocols change the allocation
- * through `change`, which raises the revision.
+ * range-pool.ts defines the terms. The rules change the allocation through `change`, which raises the
+ * revision.
  */
 import { toHex } from '../../bytes.ts';
 import type { Rng } from '../../env.ts';
@@ -11,6 +11,7 @@ import type {
   Allocation,
   AllocationRecord,
   BackupHost,
+  CensusMark,
   Lineage,
   Owned,
   ReplicaRecord,
@@ -18,14 +19,11 @@ import type {
 import { intersect, merge, without } from '../block.ts';
 import type { Block } from '../block.ts';
 import type { PoolEvent } from '../events.ts';
-import type { Members } from '../members.ts';
+import { Members } from '../members.ts';
 import { replicaKey } from '../records.ts';
 import { RECORD_MAX_BYTES, ROOMY, bytesOf } from '../room.ts';
 import { Changes } from './changes.ts';
-import { ClosedState } from './closed-state.ts';
-import { LeaseState } from './lease-state.ts';
-import type { Replica, SavedPool } from './saved.ts';
-import { TakeoverReports } from './takeover-reports.ts';
+import type { Release, Replica, SavedPool } from './saved.ts';
 
 export interface PoolStateOptions {
   readonly self: string;
@@ -38,8 +36,6 @@ export interface PoolStateOptions {
   /** Higher than in every earlier run. */
   readonly session: number;
   readonly rng: Rng;
-  /** How long a silent host keeps its allocation. */
-  readonly leaseMs: number;
   /** Size limit of records, the same on all hosts. Simulations use a lower one. */
   readonly recordMaxBytes?: number;
 }
@@ -53,33 +49,47 @@ export interface Peer {
 
 /** Limits the cache of replica record keys, which saves hashing the names. */
 const KEYS_MAX = 4_096;
-/** Far more hosts than lose their disks without being restored or taken over. */
+/** Far more hosts than are removed or lose their disks without being taken over. */
 const FORMER_MAX = 256;
 /** Far more transfers than are offered at one time. */
 const DECLINED_MAX = 256;
+/** A report of a takeover matters only while records of its incarnation are still on their way. */
+const REPORTS_MAX = 4_096;
 
 export class PoolState {
   readonly options: PoolStateOptions;
   readonly changes = new Changes();
-  readonly lease: LeaseState;
-  readonly closed: ClosedState;
   session: number;
   storeId: number;
   incarnation = 0;
   lineage: Lineage | undefined;
   allocation: Allocation = NO_ALLOCATION;
-  /** Every backup host has a replica that names all current backup hosts. */
-  isSettled = true;
   readonly replicas = new Map<string, Replica>();
-  /**
-   * Blocks that were taken over within the last lease. Their former owner may come back and resume its lease.
-   */
+  readonly released = new Map<string, Release>();
+  /** Blocks that were taken over within the last day. Containers of their former owner may still run. */
   inherited: readonly Block[] = [];
+  /** The entries of `allocation.takenOver` that no member needs, oldest first. */
+  prunable: number[] = [];
+  /** A block that this host has lost, although its Docker still allocates from it (regaining.ts). */
+  formerDocker: Block | undefined;
+  /** This host's share of a network that it has created, until all members know the network (twins.ts). */
+  share: Block | undefined;
+  /** The pool that the cluster had at this host's admission, until this host has an allocation. */
+  expected: Lineage | undefined;
+  /** The incarnations that may have taken this allocation over without this host's knowledge (rules.ts). */
+  unconfirmedBy: readonly number[] = [];
 
   // The fields from here on are not saved.
+  members = new Members(new Map(), 'ephemeral');
+  /** The blocks of the allocation that no live member claims too. Undefined while this host waits for news. */
+  available: readonly Block[] | undefined;
+  /** The `share`, while a member may have a twin. */
+  preferred: Block | undefined;
+  census: CensusMark | undefined;
+  wantsRelease = false;
   /** The binary logarithm of the number of free addresses at the last count, or -1 if there were none. */
   freeBits = -1;
-  /** The `available` or committed blocks at the last count. */
+  /** The `available` blocks at the last count. */
   counted: readonly Block[] | undefined;
   /**
    * The last records of hosts that are no members any more, or have announced another incarnation since, by
@@ -88,11 +98,11 @@ export class PoolState {
   readonly formerRecords = new Map<number, Owned>();
   inheritedMs: number;
   committedRev = 0;
-  committedOwn: readonly Block[] = [];
   readonly peers = new Map<string, Peer>();
   /** Counts received allocation records. */
   peersVersion = 0;
-  readonly #takeoverReports = new TakeoverReports();
+  /** The takeovers that other hosts have ever listed, by incarnation. True if one was committed. */
+  readonly #reports = new Map<number, boolean>();
   readonly #newOwners = new Map<number, string>();
   #newOwnersOf: { peers: number; lineage: Lineage | undefined } = { peers: -1, lineage: undefined };
   #others:
@@ -109,8 +119,6 @@ export class PoolState {
 
   constructor(now: number, options: PoolStateOptions, saved: SavedPool | undefined) {
     this.options = options;
-    this.lease = new LeaseState(now, options.leaseMs, this.changes, saved);
-    this.closed = new ClosedState(this.changes, saved);
     this.inheritedMs = now;
     this.storeId = saved?.storeId ?? this.random();
     this.session = Math.max(options.session, (saved?.session ?? 0) + 1);
@@ -118,21 +126,36 @@ export class PoolState {
     this.incarnation = saved.incarnation;
     this.lineage = saved.lineage;
     this.allocation = saved.allocation;
-    this.isSettled = saved.isSettled;
     this.inherited = saved.inherited ?? [];
-    if (this.hasAllocation && this.allocation.backupHosts.length === 0) this.#goUnbacked();
+    this.prunable = [...(saved.prunable ?? [])];
+    this.formerDocker = saved.formerDocker;
+    this.share = saved.share;
+    this.expected = saved.expected;
+    this.unconfirmedBy = saved.unconfirmedBy ?? [];
+    if (this.allocation.backupHosts.length === 0) this.commit();
     for (const [name, replica] of saved.replicas) this.replicas.set(name, { ...replica });
+    for (const [name, release] of saved.released ?? []) this.released.set(name, release);
   }
 
   saved(): SavedPool {
-    const { session, storeId, incarnation, lineage, allocation, isSettled, inherited } = this;
-    const replicas = new Map([...this.replicas].map(([name, replica]) => [name, { ...replica }]));
-    const parts = {
-      ...this.lease.toSave(),
-      ...this.closed.toSave(),
+    const { session, storeId, incarnation, lineage, allocation, members } = this;
+    const { inherited, released, prunable, formerDocker, share, expected, unconfirmedBy } = this;
+    return {
+      session,
+      storeId,
+      incarnation,
+      lineage,
+      allocation,
+      replicas: new Map([...this.replicas].map(([name, replica]) => [name, { ...replica }])),
       ...(inherited.length > 0 && { inherited }),
+      ...(released.size > 0 && { released: new Map(released) }),
+      ...(prunable.length > 0 && { prunable: [...prunable] }),
+      ...(formerDocker && { formerDocker }),
+      ...(share && { share }),
+      ...(expected && { expected }),
+      ...(unconfirmedBy.length > 0 && { unconfirmedBy }),
+      ...(members.arePinned && { pins: members.keys }),
     };
-    return { session, storeId, incarnation, lineage, allocation, isSettled, replicas, ...parts };
   }
 
   get self(): string {
@@ -156,38 +179,19 @@ export class PoolState {
     return this.committedRev >= this.allocation.rev;
   }
 
-  /** Whether the named host is our only backup host. */
-  backupHostsAre(name: string): boolean {
-    const { backupHosts } = this.allocation;
-    return backupHosts.length > 0 && backupHosts.every((backupHost) => backupHost.name === name);
-  }
-
-  /**
-   * A root with fewer than two backup hosts needs no lease. With two hosts, neither can tell a partition from
-   * a failure of the other, so the backup host never takes over after a timeout.
-   */
-  get isUnbound(): boolean {
-    return this.allocation.isRoot && this.allocation.backupHosts.length < 2 && this.isSettled;
-  }
-
-  /** Whether no other host can have taken over our allocation. */
-  isValid(now: number): boolean {
-    if (this.closed.isLeaseless) return this.closed.available !== undefined;
-    return this.hasAllocation && this.lease.isConfirmed && (this.isUnbound || now < this.lease.untilMs);
+  /** Whether this host has an allocation, and has waited for news of a takeover. */
+  get isReady(): boolean {
+    return this.available !== undefined;
   }
 
   /** Blocks that this host may allocate from now. */
-  usable(now: number): Block[] {
-    if (this.closed.isLeaseless) return intersect(this.allocation.own, this.closed.available ?? []);
-    if (this.isValid(now)) return intersect(this.allocation.own, this.committedOwn);
-    return now < this.lease.resumedUntilMs
-      ? intersect(this.allocation.own, this.lease.saved?.blocks ?? [])
-      : [];
+  usable(): Block[] {
+    return intersect(this.allocation.own, this.available ?? []);
   }
 
   /** The usable blocks, without those that are reserved for Docker's own IPAM. */
-  forEndpoints(now: number): Block[] {
-    return without(this.usable(now), this.allocation.docker);
+  forEndpoints(): Block[] {
+    return without(this.usable(), this.allocation.docker);
   }
 
   /** Incarnations that were taken over, each with its new owner. Committed takeovers only. */
@@ -209,7 +213,9 @@ export class PoolState {
     if (former?.incarnation !== record.incarnation) this.#keepFormer(name, former);
     this.formerRecords.delete(record.incarnation);
     peer.allocation = record;
-    this.#takeoverReports.learn(record);
+    for (const ended of record.allocation.takenOver)
+      this.#reports.set(ended, this.#reports.get(ended) === true || isCommitted(record));
+    while (this.#reports.size > REPORTS_MAX) this.#reports.delete(this.#reports.keys().next().value!);
     this.peersVersion++;
     this.changes.note();
   }
@@ -222,17 +228,18 @@ export class PoolState {
   }
 
   /** Sets the members, and forgets the hosts that are none or have another key now. */
-  setMembers(members: Members | undefined): void {
-    const before = this.closed.members;
-    this.closed.members = members;
-    for (const [name, { allocation }] of members === undefined ? [] : this.peers) {
-      const key = members?.keys.get(name);
-      if (key !== undefined && key === (before?.keys.get(name) ?? key)) continue;
+  setMembers(members: Members): void {
+    const before = this.members;
+    this.members = members;
+    for (const [name, { allocation }] of this.peers) {
+      const key = members.keys.get(name);
+      if (key !== undefined && key === before.keys.get(name)) continue;
       this.#keepFormer(name, allocation);
       this.peers.delete(name);
     }
     this.peersVersion++;
-    this.changes.note();
+    if (members.arePinned) this.touch();
+    else this.changes.note();
   }
 
   /** The other hosts with an allocation in this pool that no host has taken over. */
@@ -260,16 +267,8 @@ export class PoolState {
 
   /** The other members of which this host has no record for the pool. */
   silentMembers(): string[] {
-    const names = [...(this.closed.members?.keys.keys() ?? [])];
+    const names = [...this.members.keys.keys()];
     return names.filter((name) => name !== this.self && this.peers.get(name)?.allocation === undefined);
-  }
-
-  /** The members that are known to run an earlier release, or to use leases. */
-  olderHosts(): string[] {
-    const names: string[] = [];
-    for (const [name, { allocation }] of this.peers)
-      if (allocation !== undefined && allocation.role === undefined) names.push(name);
-    return names;
   }
 
   /** The blocks that the `owners` own or offer, apart from those of one incarnation. */
@@ -286,56 +285,20 @@ export class PoolState {
     return without([this.shared], this.claimed());
   }
 
-  /** Forgets a record, as if it had never arrived. */
-  forget({ name, record }: Owned): void {
-    this.formerRecords.delete(record.incarnation);
-    if (this.peers.get(name)?.allocation === record) this.peers.delete(name);
-    this.peersVersion++;
-    this.changes.note();
-  }
-
-  /**
-   * Whether any host has reported a takeover of this incarnation that is or may become committed. No transfer
-   * to or from such an incarnation may proceed, because its new owner may already have settled that transfer.
-   * `newOwners` is not enough for this check: a takeover disappears from it while the new owner's latest
-   * record is uncommitted.
-   */
+  /** Whether any host has reported a takeover of this incarnation, also one that is not committed yet. */
   mayHaveEnded(incarnation: number): boolean {
-    const isReported = this.#takeoverReports.has(incarnation, (author) => this.#isVoid(author, incarnation));
-    return isReported || this.allocation.takenOver.includes(incarnation);
-  }
-
-  /**
-   * Whether an uncommitted takeover can never be committed. A host that has taken its author over would list
-   * it too. And a root cannot drop its successor without the observer, which stores nothing after its
-   * promise.
-   */
-  #isVoid(author: number, incarnation: number): boolean {
-    if (this.closed.isLeaseless) return false;
-    if (this.#takeoverReports.isCommitted(author)) return true;
-    if (this.isCommitted && this.allocation.takenOver.includes(author)) return true;
-
-    const answers = [...this.peers.values()].flatMap(({ replicas }) => [...replicas.values()]);
-    const promises = [
-      ...[...this.replicas.values()].filter(({ isPromised }) => isPromised),
-      ...answers.filter(({ status }) => status === 'promised'),
-    ];
-    return promises.some(
-      (root) => root.incarnation === author && root.allocation?.backupHosts[0]?.incarnation === incarnation,
-    );
+    return this.#reports.has(incarnation) || this.allocation.takenOver.includes(incarnation);
   }
 
   /** Whether this host has taken this incarnation over, or has ever seen a committed takeover of it. */
   hasEnded(incarnation: number): boolean {
-    return this.#takeoverReports.isCommitted(incarnation) || this.allocation.takenOver.includes(incarnation);
+    return this.#reports.get(incarnation) === true || this.allocation.takenOver.includes(incarnation);
   }
 
-  /**
-   * Whether to ignore a record's allocation. Uncommitted reports about one without a lease date from its time
-   * with one.
-   */
-  isOver({ incarnation, isLeaseless }: AllocationRecord): boolean {
-    return isLeaseless === true ? this.hasEnded(incarnation) : this.mayHaveEnded(incarnation);
+  /** Whether this host has dropped the replica of this revision or a later one at its owner's request. */
+  hasReleased(name: string, { incarnation, allocation }: AllocationRecord): boolean {
+    const release = this.released.get(name);
+    return release?.incarnation === incarnation && release.rev >= allocation.rev;
   }
 
   /** The answer that `backupHost` gives to the host named `replica`. */
@@ -371,18 +334,30 @@ export class PoolState {
   change(part: Partial<Omit<Allocation, 'rev'>>): void {
     this.allocation = { ...this.allocation, ...part, rev: this.allocation.rev + 1 };
     this.touch();
-    if (this.allocation.backupHosts.length === 0) this.#goUnbacked();
+    if (this.allocation.backupHosts.length === 0) this.commit();
   }
 
-  #goUnbacked(): void {
-    this.lease.isConfirmed = true;
-    this.lease.untilMs = Infinity;
-    this.commit();
+  setAvailable(blocks: readonly Block[] | undefined): void {
+    const isAt = ({ base, bits }: Block, i: number): boolean =>
+      this.available?.[i]?.base === base && this.available[i].bits === bits;
+    if (blocks?.length === this.available?.length && (blocks?.every(isAt) ?? true)) return;
+    this.available = blocks;
+    this.changes.note();
   }
 
-  setCount(counted: readonly Block[], freeBits: number): void {
-    if (freeBits !== this.freeBits || counted !== this.counted) this.changes.note();
-    this.counted = counted;
+  setWantsRelease(wantsRelease: boolean): void {
+    if (wantsRelease !== this.wantsRelease) this.changes.note();
+    this.wantsRelease = wantsRelease;
+  }
+
+  setCensus(mark: CensusMark): void {
+    this.census = mark;
+    this.changes.note();
+  }
+
+  setFreeBits(freeBits: number): void {
+    if (freeBits !== this.freeBits || this.available !== this.counted) this.changes.note();
+    this.counted = this.available;
     this.freeBits = freeBits;
   }
 
@@ -398,131 +373,46 @@ export class PoolState {
 
   commit(): void {
     this.committedRev = this.allocation.rev;
-    this.committedOwn = this.allocation.own;
-    this.lease.wasUnbound = false;
     this.changes.note();
-  }
-
-  /**
-   * Whether `next` may replace our backup hosts. One backup host that all versions of our record name must
-   * remain, because a takeover based on any of these versions then needs its consent.
-   */
-  #mayChangeTo(next: readonly BackupHost[]): boolean {
-    return this.allocation.backupHosts.length === 0 || this.#kept(next).length > 0;
-  }
-
-  /**
-   * Whether one of our backup hosts may go, so that only `rest` remains. A single, settled one needs no
-   * replacement. An unbound root may always drop one, because that host may have died during a change.
-   */
-  mayDropTo(rest: readonly BackupHost[]): boolean {
-    const isOnlyOne = this.isSettled && this.allocation.backupHosts.length === 1;
-    return isOnlyOne || this.lease.wasUnbound || this.#mayChangeTo(rest);
-  }
-
-  #kept(next: readonly BackupHost[]): BackupHost[] {
-    const { backupHosts } = this.allocation;
-    const sure = backupHosts.filter(({ name }) => this.isSettled || this.lease.retained.includes(name));
-    return next.filter((each) => sure.includes(each));
-  }
-
-  changeBackupHosts(now: number, next: readonly BackupHost[]): void {
-    if (!this.#mayChangeTo(next)) return;
-    const kept = this.#kept(next);
-    // A host that had no backup host retains none. Nobody can take it over yet, so it need not wait for them.
-    const retained = kept.length > 0 || this.allocation.backupHosts.length === 0 ? kept : next;
-    this.setBackupHosts(
-      now,
-      next,
-      retained.map(({ name }) => name),
-    );
-  }
-
-  /**
-   * Updates the `storeId` of a backup host that lost its disk. An observer may have lost its promise with the
-   * disk, so the root may have been taken over without knowing. The root therefore continues only if it keeps
-   * another backup host, if it cannot be taken over, or if its lease is still valid, which rules out a
-   * promise.
-   */
-  renewBackupHosts(now: number, next: readonly BackupHost[]): void {
-    const { backupHosts, isRoot } = this.allocation;
-    const kept = this.#kept(next);
-    const isUntakable = this.isSettled ? backupHosts.length === 1 : this.lease.retained.length === 0;
-    if (isRoot && kept.length === 0 && !isUntakable && !this.isValid(now)) return;
-    this.setBackupHosts(
-      now,
-      next,
-      (kept.length > 0 ? kept : next).map(({ name }) => name),
-    );
-  }
-
-  setBackupHosts(now: number, backupHosts: readonly BackupHost[], retained: readonly string[]): void {
-    const hadNoLease = this.allocation.isRoot && this.allocation.backupHosts.length < 2;
-    this.lease.wasUnbound = this.isUnbound;
-    this.isSettled = backupHosts.length === 0;
-    this.lease.retained = retained;
-    this.change({ backupHosts });
-    // The root needs a lease from now on. It gets a full one, because no takeover timeout can have started
-    // earlier.
-    if (hadNoLease && backupHosts.length > 1) this.lease.untilMs = now + this.lease.durationMs;
   }
 
   /** Creates the pool: this host owns all of its shared part. */
   create(atMs: number): void {
-    this.#begin(this.random(), { atMs: Math.floor(atMs), origin: this.self });
-    this.isSettled = true;
-    this.lease.retained = [];
-    this.allocation = { ...NO_ALLOCATION, isRoot: true };
-    this.change({ own: [this.shared] });
+    this.begin({ atMs: Math.floor(atMs), origin: this.self }, [this.shared]);
   }
 
-  /** Starts an incarnation with the allocation in a replica: a restored one, or this host's first block. */
-  adopt(now: number, incarnation: number, lineage: Lineage, allocation: Allocation): void {
-    this.#begin(incarnation, lineage);
-    this.allocation = allocation;
-    this.isSettled = false;
-    this.lease.retained = allocation.backupHosts.map(({ name }) => name);
-    this.committedRev = 0;
-    this.committedOwn = [];
-    this.lease.nextBeat(now);
-    this.touch();
-  }
-
-  #begin(incarnation: number, lineage: Lineage): void {
-    this.incarnation = incarnation;
+  /** Starts an incarnation without a backup host. */
+  begin(lineage: Lineage, own: readonly Block[]): void {
+    this.incarnation = this.random();
     this.lineage = lineage;
-    this.closed.expected = undefined;
-    this.lease.wasUnbound = false;
-    this.lease.setSaved(undefined);
-    this.lease.expire();
+    this.expected = undefined;
+    this.allocation = NO_ALLOCATION;
+    this.change({ own });
   }
 
   /**
    * Discards the allocation and all replicas. The new session makes hosts ignore the messages that are in
    * flight.
    */
-  reset(now: number, reason: 'taken-over' | 'other-lineage', by: string): void {
+  reset(reason: 'taken-over' | 'other-lineage', by: string): void {
     if (!isEmpty(this.record())) this.events.push({ type: 'lost', reason, by });
-    if (this.closed.isLeaseless) this.closed.formerDocker ??= this.allocation.docker[0];
-    this.closed.reset();
-    this.lease.reset(now);
+    this.formerDocker ??= this.allocation.docker[0];
     this.session++;
     this.storeId = this.random();
     this.incarnation = 0;
     this.lineage = undefined;
     this.allocation = NO_ALLOCATION;
-    this.isSettled = true;
     this.replicas.clear();
     this.inherited = [];
+    this.prunable = [];
+    this.unconfirmedBy = [];
+    this.share = undefined;
+    this.preferred = undefined;
+    this.available = undefined;
+    this.census = undefined;
+    this.wantsRelease = false;
     this.committedRev = 0;
-    this.committedOwn = [];
     this.touch();
-  }
-
-  invalidateLease(now: number): void {
-    if (this.allocation.backupHosts.length === 0) return;
-    this.lease.expire();
-    this.lease.nextBeat(now);
   }
 
   sharesLineage(record: AllocationRecord): boolean {
@@ -535,23 +425,18 @@ export class PoolState {
 
   record(): AllocationRecord {
     const { session, storeId, incarnation, lineage, committedRev, freeBits, allocation } = this;
-    const { beat, needsWitnesses } = this.lease;
-    const { isLeaseless, wantsRelease, members, census } = this.closed;
+    const { wantsRelease, members, census } = this;
     return {
       session,
       storeId,
       incarnation,
       lineage,
-      beat,
       committedRev,
       freeBits,
       allocation,
-      canWitness: true,
-      ...(needsWitnesses && { needsWitnesses }),
-      ...(isLeaseless && { isLeaseless }),
-      ...(members && { role: members.role }),
-      ...(members && wantsRelease && { wantsRelease }),
-      ...(members && census && { census }),
+      role: members.role,
+      ...(wantsRelease && { wantsRelease }),
+      ...(census && { census }),
     };
   }
 
@@ -562,7 +447,7 @@ export class PoolState {
     return isSmaller || this.bytesWith({ own, transfers: [] }) <= this.recordMaxBytes * ROOMY;
   }
 
-  /** Whether the changed allocation fits into our record and into the answers of our backup hosts. */
+  /** Whether the changed allocation fits into our record and into the answer of our backup host. */
   fits(part: Partial<Allocation>): boolean {
     return this.bytesWith(part) <= this.recordMaxBytes;
   }
@@ -578,8 +463,8 @@ export class PoolState {
 
   /**
    * Declines a transfer that doesn't fit into our record by starting a new session, which makes the donor
-   * take the block back. A transfer is declined only once, because earlier releases offer it again to each
-   * new session.
+   * take the block back. A transfer is declined only once, because the donor offers it again to a new
+   * session whose record is not committed.
    */
   decline(transferId: number): void {
     if (this.#declined.has(transferId)) return;

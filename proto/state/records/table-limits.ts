@@ -4,6 +4,9 @@
  */
 import { TABLE } from '../interface.ts';
 
+/** The most absent hosts that one host announces. */
+export const ABSENT_HOSTS_MAX = 1_024;
+
 export const TABLE_LIVE_MAX: ReadonlyMap<number, number> = new Map<number, number>([
   // Only 256 keys of a host are used (keyring/rotation.ts). After a restart, the previous ones remain until
   // the marker.
@@ -23,6 +26,8 @@ export const TABLE_LIVE_MAX: ReadonlyMap<number, number> = new Map<number, numbe
   [TABLE.storedRules, 16_384],
   // A worker writes one (agent/overlay/networks/checks/unshared-reports.ts).
   [TABLE.unshared, 8],
+  // Each becomes a pin (agent/cluster/identity/absent-hosts.ts).
+  [TABLE.absentHost, ABSENT_HOSTS_MAX],
 ]);
 
 /** For our own log. */

@@ -127,6 +127,13 @@ export class Identities {
     else if (epoch > pin.minEpoch) this.#set({ ...pin, minEpoch: epoch });
   }
 
+  /** Pins a key that was seen by another host or in an earlier run, unless its name or the key is known. */
+  recall(name: string, keyHex: string): void {
+    if (this.#pins.has(name) || this.nameOf(keyHex) !== undefined) return;
+    if (this.#keyRefusal(name, keyHex) === undefined && this.#hasRoom())
+      this.#set({ name, keyHex, minEpoch: 0n });
+  }
+
   /** The host left: its records up to this epoch are void. */
   retire(name: string, epoch: bigint): void {
     const pin = this.#pins.get(name);

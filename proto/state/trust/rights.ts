@@ -41,6 +41,7 @@ export const TABLE_RIGHTS: Readonly<Record<Table, 'member' | 'granted' | 'admin'
   [TABLE.storedRules]: 'admin',
   [TABLE.unshared]: 'member',
   [TABLE.publicAddresses]: 'member',
+  [TABLE.absentHost]: 'admin',
 };
 
 export class Rights implements MemberRights {

@@ -8,7 +8,7 @@ import { RangeFleet } from '../../sim/range-fleet.ts';
 export const sizeOf = (host: RangeHost): number => Number(total(host.disk!.saved.allocation.own));
 
 /** Hosts h1, h2 and so on, of which the first creates the pool. */
-export function fleetOf(roles: readonly (Role | undefined)[], subnet = '10.42.0.0/20') {
+export function fleetOf(roles: readonly Role[], subnet = '10.42.0.0/20') {
   const { block, family } = parseBlock(subnet)!;
   const fleet = new RangeFleet(testSeed(), { subnet: block, family });
   const hosts = roles.map((role, i) => fleet.admit(`h${i + 1}`, role, fleet.hosts[0]));

@@ -1,4 +1,4 @@
-/** Blocks that two hosts of a closed cluster claim, and outdated records that look the same. */
+/** Blocks that two hosts claim, and outdated records that look the same. */
 import t from 'tap';
 import { intersect, total } from '../../../proto/ipam/block.ts';
 import { encodeAllocationRecord } from '../../../proto/ipam/records.ts';
@@ -12,7 +12,7 @@ void t.test('after a disk is restored from a backup, one of two owners gives the
   use(fleet, [receiver]);
   const { own } = receiver.disk!.saved.allocation;
   restoreDisk(fleet, restored, backup);
-  test.equal(total(restored.pool!.usable(fleet.now)), 4_096n - total(own), 'it skips the block at once');
+  test.equal(total(restored.pool!.usable()), 4_096n - total(own), 'it skips the block at once');
   wait(fleet, 60_000);
   test.strictSame(receiver.disk!.saved.allocation.own, own, 'the receiver keeps it');
   fleet.checkDisks();
@@ -46,7 +46,7 @@ for (const donorIs of ['silent', 'reachable'])
     // All later records are lost.
     receiver.pool!.learnAllocation = () => undefined;
     fleet.run(300_000);
-    test.strictSame(receiver.pool!.usable(fleet.now), [], 'the receiver takes it for an overlap');
+    test.strictSame(receiver.pool!.usable(), [], 'the receiver takes it for an overlap');
     test.strictSame(receiver.disk!.saved.allocation.own, own, 'but keeps its blocks');
   });
 
@@ -63,12 +63,12 @@ void t.test('a takeover does not use a block that an absent member turns out to 
   test.strictSame(newOwner.pool!.reclaim(fleet.now, dead.name), { done: true });
   fleet.pump(newOwner);
   const size = sizeOf(newOwner);
-  test.strictSame(intersect(newOwner.pool!.usable(fleet.now), own), own, 'it has not heard of the transfer');
+  test.strictSame(intersect(newOwner.pool!.usable(), own), own, 'it has not heard of the transfer');
 
   fleet.partition(() => 0);
   fleet.sync(witness, newOwner);
   fleet.settle();
-  test.strictSame(intersect(newOwner.pool!.usable(fleet.now), own), [], "the receiver's record stops it");
+  test.strictSame(intersect(newOwner.pool!.usable(), own), [], "the receiver's record stops it");
   test.equal(sizeOf(newOwner), size);
   wait(fleet, 120_000);
   test.strictSame(fleet.ownedBy(own[0]!.base), [newOwner.name], 'it gives nothing up without a confirmation');

@@ -7,7 +7,6 @@ import { testSeed } from '../../seed.ts';
 import { RangeCluster } from '../../sim/range-cluster.ts';
 import type { RangeClusterOptions, RangeHost } from '../../sim/range-cluster.ts';
 
-export const LEASE_MS = 86_400_000;
 export const DAY_MS = 86_400_000;
 export const SUBNET = parseBlock('10.42.0.0/16')!.block;
 
@@ -16,7 +15,7 @@ export function cluster(
   options: Partial<RangeClusterOptions> & { readonly seed?: number } = {},
 ): RangeCluster {
   const { mayCreate = false, seed = testSeed() } = options;
-  const made = new RangeCluster(seed, hosts, { subnet: SUBNET, leaseMs: LEASE_MS, ...options });
+  const made = new RangeCluster(seed, hosts, { subnet: SUBNET, ...options });
   made.delayMs = 5;
   for (const host of made.hosts) made.start(host);
   for (const host of made.hosts) made.reportAlive(host);

@@ -50,7 +50,6 @@ const backupHost = fc.record({ name, incarnation: u32, storeId: u32 });
 const allocation = (family: Family) =>
   fc.record({
     rev: count,
-    isRoot: fc.boolean(),
     backupHosts: fc.array(backupHost, { maxLength: 2 }),
     own: fc.array(block(family), { maxLength: 9 }).map(merge),
     transfers: fc.array(
@@ -60,7 +59,6 @@ const allocation = (family: Family) =>
         to: name,
         incarnation: u32,
         session: count,
-        isFirst: fc.boolean(),
       }),
       { maxLength: 3 },
     ),
@@ -71,10 +69,8 @@ const allocation = (family: Family) =>
     docker: fc.array(block(family), { maxLength: 2 }).map(merge),
   });
 const lineage = fc.record({ atMs: count, origin: name });
-const closedFields = fc.record(
+const optionalFields = fc.record(
   {
-    role: fc.constantFrom(...ROLES),
-    isLeaseless: fc.constant(true as const),
     wantsRelease: fc.constant(true as const),
     census: fc.record({ id: u32, hash: fc.bigInt({ min: 0n, max: 2n ** 64n - 1n }), isAsking: fc.boolean() }),
   },
@@ -87,23 +83,21 @@ const allocationRecord = (family: Family): fc.Arbitrary<AllocationRecord> =>
       storeId: u32,
       incarnation: u32,
       lineage,
-      beat: count,
+      role: fc.constantFrom(...ROLES),
       committedRev: count,
       freeBits: fc.integer({ min: -1, max: widthOf(family) }),
       allocation: allocation(family),
     })
-    .chain((record) => closedFields.map((more) => ({ ...record, ...more })))
+    .chain((record) => optionalFields.map((more) => ({ ...record, ...more })))
     .map((record) => (record.incarnation === 0 ? { ...record, lineage: undefined } : record));
 const replicaRecord = (family: Family): fc.Arbitrary<ReplicaRecord> =>
   fc.record({
     owner: name,
-    status: fc.constantFrom('stored' as const, 'restore' as const, 'promised' as const),
+    status: fc.constantFrom('stored' as const, 'restore' as const),
     session: count,
     incarnation: u32,
     lineage,
     backupHost,
-    beat: count,
-    isReclaimRequested: fc.boolean(),
     rev: count,
     allocation: fc.option(allocation(family), { nil: undefined }),
   });
@@ -140,7 +134,7 @@ for (const family of [4, 6] as const) {
       const bytes = encodeRefuse(refuse);
       test.strictSame(decodeRangeMessage(bytes), refuse);
       test.ok(isRangeMessage(bytes));
-      test.same(decodeMessage(bytes, 0), { kind: 'unknown' }, 'versions before these ignore it');
+      test.same(decodeMessage(bytes, 0), { kind: 'unknown' }, 'the state layer ignores it');
     }
   });
 }

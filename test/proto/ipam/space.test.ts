@@ -19,7 +19,7 @@ void t.test('network, broadcast and reserved addresses are never allocated', (te
   test.equal(given.size, 253);
   for (const text of ['10.9.0.0', '10.9.0.1', '10.9.0.255']) test.notOk(given.has(at(text)), text);
   test.equal(space.count([subnet]), 0n);
-  test.strictSame(space.toGive([subnet]), []);
+  test.strictSame(space.toGive([subnet]), undefined);
   test.end();
 });
 
@@ -61,7 +61,7 @@ void t.test(
     test.equal(take('f'), '10.9.0.1');
     test.equal(take('g'), undefined, 'the fixed one is kept');
     test.equal(space.count([subnet]), 256n - 7n - 1n);
-    test.strictSame(space.toGive([block('10.9.0.4/30')]), [], 'nor given to another host');
+    test.strictSame(space.toGive([block('10.9.0.4/30')]), undefined, 'nor given to another host');
     test.strictSame(
       space.toGiveAt([block('10.9.0.4/32')], at('10.9.0.4'), 'b').length,
       1,
@@ -164,7 +164,7 @@ void t.test(
 void t.test('a donor gives half of its contiguous free addresses, or else its largest free block', (test) => {
   const space = new Space({ subnet, family: 4, reserved: [] });
   const text = (blocks = [subnet]): string | undefined => {
-    const [found] = space.toGive(blocks);
+    const found = space.toGive(blocks);
     return found && blockText(found, 4);
   };
   test.equal(text([block('10.9.0.64/26')]), '10.9.0.96/27');
@@ -172,8 +172,16 @@ void t.test('a donor gives half of its contiguous free addresses, or else its la
   for (let i = 200; i < 210; i++) space.use(at(`10.9.0.${i}`));
   test.equal(text(), '10.9.0.0/25');
   test.equal(text([block('10.9.0.200/29')]), undefined, 'nothing free');
-  test.equal(text([block('10.9.0.2/32')]), undefined, 'the last one stays');
+  test.equal(text([block('10.9.0.254/31')]), '10.9.0.254/32', 'the half that is not the broadcast address');
+  test.equal(text([block('10.9.0.255/32')]), undefined, 'nothing that a container could use');
+  test.equal(text([block('10.9.0.2/32')]), '10.9.0.2/32', 'the last one too');
   test.end();
+});
+
+void t.test('the network and gateway addresses do not hide smaller free blocks', async (test) => {
+  const space = new Space({ subnet, family: 4, reserved: [at('10.9.0.1')] });
+  for (let i = 2; i < 255; i += 2) space.use(at(`10.9.0.${i}`));
+  test.equal(blockText(space.toGive([subnet], 1)!, 4), '10.9.0.253/32');
 });
 
 void t.test(
@@ -204,6 +212,6 @@ void t.test('an IPv6 /64 costs no more than the addresses in use', (test) => {
   const space = new Space({ subnet: wide, family: 6, reserved: [wide.base + 1n] });
   for (let i = 0; i < 1000; i++) space.use(space.next([wide])!);
   test.equal(space.count([wide]), (1n << 64n) - 1002n);
-  test.equal(blockText(space.toGive([wide])[0]!, 6), 'fd00:42:0:0:8000::/65');
+  test.equal(blockText(space.toGive([wide])!, 6), 'fd00:42:0:0:8000::/65');
   test.end();
 });

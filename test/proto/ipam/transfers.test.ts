@@ -1,6 +1,6 @@
 /** Transfers of certain addresses, and what becomes of records that get full of pieces. */
 import t from 'tap';
-import { parseBlock, subtract } from '../../../proto/ipam/block.ts';
+import { halves, parseBlock, subtract } from '../../../proto/ipam/block.ts';
 import { stateOf } from '../../sim/range-cluster.ts';
 import type { RangeCluster, RangeHost } from '../../sim/range-cluster.ts';
 import { SUBNET, cluster, settle, takeInTime } from './pool-cluster.ts';
@@ -11,7 +11,9 @@ const SUBNET6 = parseBlock('fd50::/64')!.block;
 function halved(options: Parameters<typeof cluster>[1] = {}): [RangeCluster, RangeHost, RangeHost] {
   const made = cluster(2, options);
   const [a, b] = made.hosts as [RangeHost, RangeHost];
-  takeInTime(made, b);
+  const [low, high] = halves(made.options.subnet);
+  stateOf(a.pool!.view).change({ own: [low] });
+  stateOf(b.pool!.view).change({ own: [high] });
   settle(made);
   return [made, a, b];
 }
@@ -69,7 +71,9 @@ const refusals = ({ pool }: RangeHost): string[] => [...pool!.refusals.values()]
 function full(): { made: RangeCluster; a: RangeHost; c: RangeHost; wanted: bigint } {
   const made = cluster(3, { recordMaxBytes: 360 });
   const [a, b, c] = made.hosts as [RangeHost, RangeHost, RangeHost];
-  for (const host of made.hosts) takeInTime(made, host);
+  const [low, high] = halves(SUBNET);
+  for (const [i, block] of [low, ...halves(high)].entries())
+    stateOf(made.hosts[i]!.pool!.view).change({ own: [block] });
   settle(made);
   const [ofA, ofB] = [a, b].map((host) => everySecond(made, host, 60)) as [bigint[], bigint[]];
   for (const [i, wanted] of ofA.entries()) {
@@ -95,7 +99,7 @@ void t.test('a transfer that no longer fits into the receiver’s record returns
   const { view } = a.pool!;
   const { incarnation, session } = c.pool!.view;
   const block = { base: wanted, bits: 0 };
-  const transfer = { id: 4711, block, to: c.name, incarnation, session, isFirst: false };
+  const transfer = { id: 4711, block, to: c.name, incarnation, session };
   // As if its record had been less full when the giver heard of it.
   stateOf(view).change({ own: subtract(view.allocation.own, block), transfers: [transfer] });
   made.pump(a);
@@ -114,7 +118,7 @@ void t.test(
     const { view } = a.pool!;
     const block = { base: SUBNET.base + 64n, bits: 4 };
     const { incarnation, session } = b.pool!.view;
-    const transfer = { id: 4711, block, to: b.name, incarnation, session: session - 1, isFirst: false };
+    const transfer = { id: 4711, block, to: b.name, incarnation, session: session - 1 };
     stateOf(view).change({ own: subtract(view.allocation.own, block), transfers: [transfer] });
     made.pump(a);
     settle(made);
@@ -124,11 +128,11 @@ void t.test(
 );
 
 void t.test('the last free addresses of a subnet do not move back and forth', (test) => {
-  const made = cluster(2, { subnet: parseBlock('10.9.0.0/26')!.block, leaseMs: 60_000 });
+  const made = cluster(2, { subnet: parseBlock('10.9.0.0/26')!.block });
   for (const host of made.hosts) takeInTime(made, host);
   settle(made);
   for (const [index, host] of made.hosts.entries())
-    while (host.pool!.free(made.clock(host)) > BigInt(1 + index)) made.take(host);
+    while (host.pool!.free() > BigInt(1 + index)) made.take(host);
   const revisions = (): number[] => made.hosts.map(({ pool }) => pool!.view.allocation.rev);
   settle(made, 60_000);
   const before = revisions();

@@ -41,7 +41,7 @@ async function nextRun(test: Test, use: (opened: Opened) => Promise<void> | void
   const alive = new Set(['a']);
   const pools = new AddressPools({
     self: 'a',
-    leaseMs: 86_400_000,
+    membership: cluster.membershipOf('a'),
     stateDir: directory,
     state: { ...cluster.state('a'), epoch: 100n },
     networks: cluster.known,

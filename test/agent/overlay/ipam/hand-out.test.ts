@@ -189,12 +189,12 @@ for (const [family, subnet, prefix] of [
 }
 
 void t.test('ranges in too many pieces have a fix of their own', async (test) => {
-  const { cluster, b } = await twoHosts(test.testdir());
+  const { b } = await twoHosts(test.testdir());
   const refusals = new Map<string, Refusal | 'silent'>();
   Object.defineProperty(b.pool.pool, 'refusals', { value: refusals });
   const refused = (reason: Refusal, address?: bigint): string | undefined => {
     refusals.set('a', reason);
-    return noAddressError(b.pool, cluster.now, 'address', address).hint;
+    return noAddressError(b.pool, 'address', address).hint;
   };
   const address = parseAddress('10.42.0.9', 4)!;
   for (const reason of ['record-full', 'asker-full'] as const) {
@@ -361,15 +361,15 @@ void t.test('a request names the owner of the addresses if only other hosts are 
   await test.rejects(asked, { message: /no host that owns addresses of this network is reachable \(a\)$/ });
 });
 
-void t.test('the only host of a small open network reports that the network is full', async (test) => {
+void t.test('the only host of a small network reports that the network is full', async (test) => {
   const cluster = new PoolHosts(test.testdir());
   cluster.networks = [{ ...BLUE, subnet: '10.42.0.0/29' }];
   const a = cluster.start('a');
   cluster.run(5_000);
   for (let count = 0; count < 5; count++) {
-    test.same(capacityFindings(a.pool), []);
+    test.equal(capacityFindings(a.pool).length, count < 4 ? 0 : 1, 'the doctor warns from 80 % on');
     await a.handOut.request('blue', ipv4);
   }
   test.match(capacityFindings(a.pool), [{ severity: 'warn', what: /^100 % of the IPv4 addresses/ }]);
-  test.match(noAddressError(a.pool, cluster.now, 'address'), { code: 'OVL_ADDRESSES_EXHAUSTED' });
+  test.match(noAddressError(a.pool, 'address'), { code: 'OVL_ADDRESSES_EXHAUSTED' });
 });

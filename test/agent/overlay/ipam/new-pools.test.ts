@@ -61,8 +61,8 @@ void t.test(
     cluster.start('b');
     cluster.run(60_000);
     test.notOk(a.pool.pool.view.hasAllocation);
-    test.match(noAddressError(a.pool, cluster.now, 'address'), { message: /waits for c,/, hint: /peers rm/ });
-    test.match(addressFindings(a.pool, cluster.now, new Set(['a', 'b'])), [{ what: /waits for c,/ }]);
+    test.match(noAddressError(a.pool, 'address'), { message: /waits for c,/, hint: /peers rm/ });
+    test.match(addressFindings(a.pool, new Set(['a', 'b'])), [{ what: /waits for c,/ }]);
     cluster.start('c');
     test.equal(await addressOn(cluster, a), '10.42.0.2/24');
   },
@@ -119,7 +119,7 @@ void t.test('the error for an address of an absent standby names that host and t
   cluster.start('b');
   cluster.run(10_000);
   cluster.stop('b');
-  test.match(noAddressError(a.pool, cluster.now, 'address', a.pool.subnet.base + 250n), {
+  test.match(noAddressError(a.pool, 'address', a.pool.subnet.base + 250n), {
     message: /belongs to b, which is not reachable/,
     hint: /"overlayd networks reclaim b"/,
   });

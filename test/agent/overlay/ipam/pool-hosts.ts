@@ -8,15 +8,18 @@ import type { EndpointSeen } from '../../../../agent/overlay/ipam/collisions.ts'
 import { HandOut } from '../../../../agent/overlay/ipam/hand-out.ts';
 import type { NetworkPool, PodCidrs } from '../../../../agent/overlay/ipam/network-pool.ts';
 import { PoolSet } from '../../../../agent/overlay/ipam/pool-set.ts';
+import type { PoolSetOptions } from '../../../../agent/overlay/ipam/pool-set.ts';
 import type { NetworkDefinition } from '../../../../agent/overlay/networks/interface.ts';
 import { decodeRangeMessage } from '../../../../proto/ipam/ask.ts';
+import { halves } from '../../../../proto/ipam/block.ts';
+import { Members } from '../../../../proto/ipam/members.ts';
 import { fromHex, toHex } from '../../../../proto/bytes.ts';
 import type { StateChange, StateNode, Table } from '../../../../proto/state/interface.ts';
+import { stateOf } from '../../../sim/range-cluster.ts';
 import { recordingLog, type Line } from '../../recording-log.ts';
 import { NO_WORKERS } from '../networks/roles.ts';
 
 const STEP_MS = 100;
-const LEASE_MS = 86_400_000;
 
 export const BLUE: NetworkDefinition = {
   id: 'b'.repeat(32),
@@ -48,8 +51,10 @@ export class PoolHosts {
   readonly gone = new Set<string>();
   /** For each network that has merged into another one, the ID of that network. */
   readonly aliases = new Map<string, string>();
-  /** The keys of a closed cluster's members, by name. */
-  members: ReadonlyMap<string, string> | undefined;
+  /** The keys of the members, by name. A host becomes a member when it starts. */
+  members: ReadonlyMap<string, string> = new Map();
+  /** The hosts that have a backup host. */
+  readonly ephemeral = new Set<string>();
   isConfigured = false;
   /** The host that reads the networks now has just created or renumbered them. */
   isNew = false;
@@ -69,17 +74,17 @@ export class PoolHosts {
   }
 
   start(name: string, session = ++this.#runs): PoolHost {
+    if (!this.members.has(name)) this.members = new Map([...this.members, [name, name]]);
     const { log, lines } = recordingLog();
     const directory = join(this.#directory, name);
     const endpoints = (): readonly EndpointSeen[] => this.endpoints;
     const pools = new PoolSet({
       self: name,
-      leaseMs: LEASE_MS,
       stateDir: directory,
       state: { ...this.state(name), epoch: BigInt(session) },
       networks: this.known,
       isConfigured: () => this.isConfigured,
-      membership: { keys: () => this.members, roleIn: () => 'permanent', isMemberIn: () => true },
+      membership: this.membershipOf(name),
       alive: () => this.hosts.keys(),
       isSettled: () => true,
       send: (to, bytes) => this.#messages.push({ from: name, to, bytes }),
@@ -104,6 +109,14 @@ export class PoolHosts {
     return host;
   }
 
+  membershipOf(name: string): PoolSetOptions['membership'] {
+    return {
+      keys: () => this.members,
+      of: () => new Members(this.members, this.ephemeral.has(name) ? 'ephemeral' : 'permanent'),
+      recall: () => undefined,
+    };
+  }
+
   /** What it said is still heard of, as the state layer keeps it. */
   stop(name: string): void {
     this.hosts.delete(name);
@@ -120,6 +133,7 @@ export class PoolHosts {
       const changes = this.#changes.splice(0);
       const messages = this.#messages.splice(0);
       for (const { pools, name } of this.hosts.values()) {
+        pools.updateMembers(this.now);
         pools.handleChanges(changes);
         for (const { from, to, bytes } of messages) {
           if (to !== name) continue;
@@ -182,13 +196,20 @@ export class PoolHosts {
   }
 }
 
-/** Host a has created the pool, b has a part of it. */
+/** Host a has created the pool, and b has its upper half. */
 export async function twoHosts(
   directory: string,
+  roleOfB: 'permanent' | 'ephemeral' = 'permanent',
 ): Promise<{ cluster: PoolHosts; a: PoolHost; b: PoolHost; atB: string }> {
   const cluster = new PoolHosts(directory);
+  if (roleOfB === 'ephemeral') cluster.ephemeral.add('b');
   const a = cluster.start('a');
   const b = cluster.start('b');
+  cluster.run(2_500);
+  const [low, high] = halves(a.pool.subnet);
+  stateOf(a.pool.pool.view).change({ own: [low] });
+  stateOf(b.pool.pool.view).change({ own: [high] });
+  cluster.run(500);
   const asked = b.handOut.request('blue', { family: 4 });
   cluster.run(10_000);
   return { cluster, a, b, atB: await asked };

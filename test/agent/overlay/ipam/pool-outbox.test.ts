@@ -9,6 +9,7 @@ import { BLUE, PoolHosts } from './pool-hosts.ts';
 /** Host a owns the whole subnet, and b has asked for its first address. */
 function askedDonor(t: Test) {
   const cluster = new PoolHosts(t.testdir());
+  cluster.ephemeral.add('b');
   const a = cluster.start('a');
   const b = cluster.start('b');
   cluster.run(5_000);
@@ -20,7 +21,7 @@ function askedDonor(t: Test) {
       await writer.drained();
     }
   };
-  return { cluster, a, asked, run, hasRange: () => b.pool.pool.view.hasAllocation };
+  return { cluster, a, asked, run, hasRange: () => b.pool.pool.view.allocation.own.length > 0 };
 }
 
 void tap.test('a donor announces a transfer only when it is on disk', async (t) => {

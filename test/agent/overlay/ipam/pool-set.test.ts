@@ -3,6 +3,7 @@ import { existsSync, mkdirSync, rmdirSync } from 'node:fs';
 import { join } from 'node:path';
 import t from 'tap';
 import { TABLE } from '../../../../proto/state/interface.ts';
+import { stateOf } from '../../../sim/range-cluster.ts';
 import { BLUE, PoolHosts, twoHosts } from './pool-hosts.ts';
 
 const red = { ...BLUE, id: 'e'.repeat(32), name: 'red', vni: 8, subnet: '10.43.0.0/24' };
@@ -32,7 +33,7 @@ void t.test('a pool for each subnet; one that did not change is left alone', (te
 void t.test(
   'a network that goes takes along what this host said of it; its file stays for its return',
   async (test) => {
-    const { cluster, a } = await twoHosts(test.testdir());
+    const { cluster, a } = await twoHosts(test.testdir(), 'ephemeral');
     await a.handOut.request('blue', { family: 4 });
     cluster.run(1_000);
     const said = (): string[] =>
@@ -73,10 +74,10 @@ void t.test('a network that was removed for good leaves no file', async (test) =
 });
 
 void t.test('a pool that comes late hears what was said before, and what is taken back', async (test) => {
-  const { cluster, a, b } = await twoHosts(test.testdir());
+  const { cluster, a, b } = await twoHosts(test.testdir(), 'ephemeral');
   const { pool } = cluster.start('c');
   test.strictSame([...pool.pool.view.peers.keys()].sort(), ['a', 'b']);
-  test.ok(pool.pool.view.answerOf('a', 'b'), 'the copy that a keeps of b');
+  test.ok(stateOf(pool.pool.view).answerOf('a', 'b'), 'the copy that a keeps of b');
   const key = pool.pool.view.replicaKeyHex('b');
   b.pool.remove(cluster.now);
   a.pool.remove(cluster.now);
@@ -85,7 +86,7 @@ void t.test('a pool that comes late hears what was said before, and what is take
     { scope: 0, table: TABLE.rangeReplica, keyHex: 'ff'.repeat(33) },
     { scope: 7, table: TABLE.rangeReplica, keyHex: key },
   ]);
-  test.equal(pool.pool.view.answerOf('a', 'b'), undefined);
+  test.equal(stateOf(pool.pool.view).answerOf('a', 'b'), undefined);
 });
 
 void t.test('a file that cannot be read stops its own pool alone, and is named in the log', (test) => {

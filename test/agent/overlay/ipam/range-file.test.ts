@@ -3,6 +3,8 @@ import { join } from 'node:path';
 import tap from 'tap';
 import { RangeFile } from '../../../../agent/overlay/ipam/range-file.ts';
 import { createLog } from '../../../../agent/platform/base/log.ts';
+import { MigratedFiles } from '../../../../agent/platform/store/migrations/migrated-files.ts';
+import { endRangeLeases } from '../../../../agent/platform/store/migrations/range-leases.ts';
 import { parseBlock } from '../../../../proto/ipam/block.ts';
 import { testSeed } from '../../../seed.ts';
 import { RangeCluster } from '../../../sim/range-cluster.ts';
@@ -12,7 +14,7 @@ const subnet = parseBlock('10.42.0.0/16')!.block;
 const log = createLog({ level: 'error', format: 'json' }, { write: () => undefined });
 
 void tap.test('what a host holds comes back as it was; a damaged file is put aside', (t) => {
-  const made = new RangeCluster(testSeed(), 2, { subnet, leaseMs: 86_400_000 });
+  const made = new RangeCluster(testSeed(), 2, { subnet, role: 'ephemeral' });
   for (const host of made.hosts) made.start(host);
   for (const host of made.hosts) made.reportAlive(host);
   const [a, b] = made.hosts;
@@ -21,6 +23,7 @@ void tap.test('what a host holds comes back as it was; a damaged file is put asi
     made.reportAlive(a!);
     made.run(50);
   }
+  made.run(2_000);
   const directory = t.testdir();
   const pool = { id: '0'.repeat(32), family: 4, subnet } as const;
   const file = new RangeFile(directory, pool, log);
@@ -63,48 +66,57 @@ void tap.test('what a host holds comes back as it was; a damaged file is put asi
   t.end();
 });
 
-void tap.test('the file keeps the names of released versions', (t) => {
+void tap.test('the migration ends a lease, and the file keeps the names of released versions', (t) => {
   const directory = t.testdir();
   const pool = { id: '0'.repeat(32), family: 4, subnet } as const;
-  const guardian = { name: 'b', life: 5, ledger: 6 };
-  const gift = { id: 1, block: '10.42.128.0/17', to: 'b', life: 5, session: 2, isFirst: true };
-  const taken = { id: 7, donor: 'c', donorLife: 8, donorRev: 9 };
-  const estate = { rev: 3, isRoot: true, own: ['10.42.0.0/17'], closed: [4], docker: ['10.42.1.0/24'] };
-  const full = { ...estate, guardians: [guardian], gifts: [gift], taken: [taken] };
+  const guardians = [{ name: 'b', life: 5, ledger: 6 }];
+  const gifts = [{ id: 1, block: '10.42.128.0/17', to: 'b', life: 5, session: 2, isFirst: false }];
+  const taken = [{ id: 7, donor: 'c', donorLife: 8, donorRev: 9 }];
+  const kept = { isRoot: false, own: ['10.42.0.0/17'], closed: [4], docker: ['10.42.1.0/24'], taken };
+  const estate = { ...kept, rev: 3, guardians, gifts };
   const flags = { isRegistered: true, isPromised: false, isOver: true, isWanted: false };
-  const ward = { life: 5, session: 2, beat: 1, estate: full, fromRev: 2, ...flags };
-  const content = {
+  const holding = { session: 1, ledger: 2, life: 3, lineage: { atMs: 4, origin: 'a' }, isSettled: true };
+  const leased = {
+    ...holding,
+    estate,
+    retained: ['b'],
+    wards: { b: { life: 5, session: 2, beat: 1, estate, fromRev: 2, ...flags } },
+    lease: { savedAtMs: 1, untilMs: 2, blocks: ['10.42.0.0/17'], hadWitnesses: true },
+  };
+  const rest = {
     version: 1,
     subnet: '10.42.0.0/16',
-    holding: {
-      session: 1,
-      ledger: 2,
-      life: 3,
-      lineage: { atMs: 4, origin: 'a' },
-      estate: full,
-      isSettled: true,
-      retained: ['b'],
-      wards: { b: ward },
-    },
     used: [['10.42.0.2', 1]],
-    reclaimed: [],
-    holders: [],
-    past: [],
+    reclaimed: ['10.42.200.1'],
+    holders: [['10.42.0.2', 'web', true]],
+    past: [['10.42.0.3', 'db', false]],
   };
   const path = join(directory, 'ranges', `${pool.id}-4.json`);
   mkdirSync(join(directory, 'ranges'));
-  writeFileSync(path, JSON.stringify(content));
+  writeFileSync(path, JSON.stringify({ ...rest, holding: leased }));
+
+  endRangeLeases(new MigratedFiles(directory, log));
+  const migrated = readFileSync(path, 'utf8');
+  endRangeLeases(new MigratedFiles(directory, log));
+  t.equal(readFileSync(path, 'utf8'), migrated, 'a repetition changes nothing');
+
   const file = new RangeFile(directory, pool, log);
-  const read = file.read()!;
-  t.match(read.state.allocation, { backupHosts: [{ name: 'b', incarnation: 5, storeId: 6 }] });
-  file.write(read);
-  t.strictSame(JSON.parse(readFileSync(path, 'utf8')), content);
-  file.write({ ...read, state: { ...read.state, wasUnbound: true } });
-  t.equal(file.read()!.state.wasUnbound, true, 'a field that only this version has is kept too');
+  file.write(file.read()!);
+  t.strictSame(JSON.parse(readFileSync(path, 'utf8')), {
+    ...rest,
+    holding: {
+      ...holding,
+      isEndless: true,
+      unconfirmedBy: [5],
+      estate: { ...kept, rev: 4, guardians: [], gifts: [] },
+      retained: [],
+      wards: {},
+    },
+  });
   t.end();
 });
 
-void tap.test('a replica without a lease is stored where earlier releases do not take it over', (t) => {
+void tap.test('replicas, releases, takeovers and pins are stored', (t) => {
   const fleet = new RangeFleet(testSeed(), { subnet });
   const founder = fleet.admit('a', 'permanent');
   const workers = ['b', 'c', 'd'].map((name) => fleet.admit(name, 'ephemeral', founder));
@@ -116,14 +128,12 @@ void tap.test('a replica without a lease is stored where earlier releases do not
   fleet.crash(workers[2]!, true);
   fleet.start(workers[2]!);
   fleet.settle();
-  const state = founder.disk!.saved;
-  const { isLeaseless, prunable, released, replicas } = state;
-  t.same([isLeaseless, prunable?.length, released?.size, replicas.size], [true, 1, 1, 1]);
+  const state = { ...founder.disk!.saved, pins: new Map([['__proto__', 'a'.repeat(64)]]) };
+  const { prunable, released, replicas } = state;
+  t.same([prunable?.length, released?.size, replicas.size], [1, 1, 1]);
   const directory = t.testdir();
   const file = new RangeFile(directory, { id: '0'.repeat(32), family: 4, subnet }, log);
   file.write({ state, used: [], reclaimed: [], holders: new Map(), past: new Map() });
   t.strictSame(file.read()!.state, state);
-  const text = readFileSync(join(directory, 'ranges', `${'0'.repeat(32)}-4.json`), 'utf8');
-  t.strictSame((JSON.parse(text) as { holding: { wards: object } }).holding.wards, {});
   t.end();
 });

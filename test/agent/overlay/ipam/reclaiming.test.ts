@@ -15,12 +15,14 @@ void t.test('once it is silent, all it had; a second time there is nothing', asy
   const asked = reclaim(a.pools, 'b', cluster.clock);
   cluster.run(1_000);
   test.strictSame(await asked, [{ network: 'blue', cidrs: ['10.42.0.128/25'] }]);
-  test.equal(a.pool.pool.usable(cluster.now).length, 1, 'the whole subnet, in one piece');
+  test.equal(a.pool.pool.usable().length, 1, 'the whole subnet, in one piece');
   await test.rejects(reclaim(a.pools, 'b', cluster.clock), {
     code: 'OVL_RECLAIM_NOTHING',
     exitCode: 5,
     hint: /overlayd networks ranges/,
   });
+  // The new owner is down, so the returning host cannot regain the address.
+  cluster.stop('a');
   const back = cluster.start('b');
   back.handOut.restore([{ network: 'blue', ip: '10.42.0.128' }]);
   cluster.run(5_000);
@@ -37,7 +39,7 @@ void t.test('once it is silent, all it had; a second time there is nothing', asy
       {
         severity: 'warn',
         what: /belong to another host now: 10\.42\.0\.128$/,
-        cure: /^Restart these containers/,
+        cure: /^Start the hosts that are down/,
       },
     ],
   );
@@ -79,6 +81,7 @@ void t.test('refused in one network, done in another: both are told', async (tes
 
 void t.test('only the host with the copy can, and is named', async (test) => {
   const { cluster } = await twoHosts(test.testdir());
+  cluster.ephemeral.add('c');
   const c = cluster.start('c');
   const asked = c.handOut.request('blue', { family: 4 });
   cluster.run(10_000);

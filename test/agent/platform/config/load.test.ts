@@ -50,7 +50,6 @@ void tap.test('defaults', async (t) => {
       isEncryptedByDefault: false,
       gossipRekeyMs: 43_200_000,
       ephemeralTimeoutMs: 600_000,
-      rangeLeaseMs: undefined,
       rekeyMs: 43_200_000,
       isRelay: true,
       hasHostLink: true,

@@ -159,9 +159,9 @@ void tap.test('what is to be sealed and cannot be is refused, never run in clear
   t.equal(config.rekeyMs, 12 * 3_600_000);
   t.equal((await load({ ...plain, 'rekey-interval': '5s' })).rekeyMs, 5_000);
   await t.rejects(load({ ...plain, 'rekey-interval': '25h' }), /a duration from 1s to 24h/);
-  t.equal((await load(plain)).rangeLeaseMs, undefined);
-  t.equal((await load({ ...plain, 'range-lease': '90m' })).rangeLeaseMs, 5_400_000);
-  await t.rejects(load({ ...plain, 'range-lease': '1s' }), /a duration from 5s to 720h/);
+  t.equal((await load(plain)).ephemeralTimeoutMs, 600_000);
+  t.equal((await load({ ...plain, 'ephemeral-timeout': '90m' })).ephemeralTimeoutMs, 5_400_000);
+  await t.rejects(load({ ...plain, 'ephemeral-timeout': '1s' }), /a duration from 5s to 720h/);
   await t.rejects(load({ networks: ['name=b,vni=2,mtu=1419,encrypted'], keyring }), /the maximum is 1418/);
 });
 

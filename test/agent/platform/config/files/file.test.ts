@@ -116,14 +116,14 @@ void tap.test('forms that people and their tools write', async (t) => {
     ['host-link: On', 'on'],
     ['log-level: WARNING', 'warn'],
     ['log-format: JSON', 'json'],
-    ['range-lease: 1h 30m', '1h 30m'],
-    ['range-lease: 7d', '7d'],
+    ['ephemeral-timeout: 1h 30m', '1h 30m'],
+    ['ephemeral-timeout: 7d', '7d'],
     ['metrics-addr: Off', 'none'],
     ['metrics-addr: :9472', '0.0.0.0:9472'],
     ['metrics-addr: localhost:9472', '127.0.0.1:9472'],
   ] as const)
     t.strictSame(one(line), value, line);
-  t.match(messageOf('range-lease: 1h30'), /a duration from 5s to 720h, got "1h30"/);
+  t.match(messageOf('ephemeral-timeout: 1h30'), /a duration from 5s to 720h, got "1h30"/);
   t.equal(messageOf('foo: 1'), 'o.yaml:1:1: unknown key "foo"', 'no guess that is far off');
 });
 
@@ -210,11 +210,11 @@ void tap.test('as people write it', async (t) => {
   );
   t.strictSame(read('node-name: 007\n'), { 'node-name': '007' });
   t.strictSame(read('gossip-rekey-interval: 0\n'), { 'gossip-rekey-interval': 'off' });
-  t.strictSame(read('range-lease: 24 hours\nrekey-interval: 90 sec\n'), {
-    'range-lease': '24 hours',
+  t.strictSame(read('ephemeral-timeout: 24 hours\nrekey-interval: 90 sec\n'), {
+    'ephemeral-timeout': '24 hours',
     'rekey-interval': '90 sec',
   });
-  t.match(messageOf('range-lease: 24 moons\n'), /expected a duration from 5s to 720h, got "24 moons"/);
+  t.match(messageOf('ephemeral-timeout: 24 moons\n'), /expected a duration from 5s to 720h, got "24 moons"/);
   t.strictSame(read('docker-socket: unix:///run/docker.sock\ndocker-plugin: off\n'), {
     'docker-socket': '/run/docker.sock',
     'docker-plugin': 'none',

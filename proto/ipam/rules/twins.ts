@@ -36,12 +36,15 @@ export class Twins {
 
   /** Call when this host has created the pool of a new network. */
   begin(now: number, members: Members): void {
-    const { self, shared, closed } = this.#state;
+    const { self, shared } = this.#state;
     const names = [...members.keys.keys()].sort();
     if (names.length < 2) return;
     const split = Math.min(Math.ceil(Math.log2(names.length)), SPLIT_MAX_BITS, shared.bits);
     const bits = shared.bits - split;
-    closed.share = { base: shared.base + (BigInt(names.indexOf(self) % 2 ** split) << BigInt(bits)), bits };
+    this.#state.share = {
+      base: shared.base + (BigInt(names.indexOf(self) % 2 ** split) << BigInt(bits)),
+      bits,
+    };
     this.#answersUntilMs = now + ANSWER_MS;
   }
 
@@ -52,17 +55,16 @@ export class Twins {
 
   run(now: number, alive: ReadonlySet<string>): void {
     const state = this.#state;
-    const { closed } = state;
-    if (closed.share === undefined) return;
+    if (state.share === undefined) return;
     const silent = state.silentMembers();
     if (!silent.some((name) => alive.has(name))) this.#answersUntilMs = -Infinity;
     if (this.#regain.isOver(now, silent.length === 0)) {
-      closed.share = undefined;
+      state.share = undefined;
       state.touch();
     }
-    const preferred = silent.length > 0 || this.#hasTwin() ? closed.share : undefined;
-    if (preferred === closed.preferred) return;
-    closed.preferred = preferred;
+    const preferred = silent.length > 0 || this.#hasTwin() ? state.share : undefined;
+    if (preferred === state.preferred) return;
+    state.preferred = preferred;
     // The announced number of free addresses is that of the preferred share.
     state.counted = undefined;
     state.changes.note();
@@ -70,9 +72,6 @@ export class Twins {
 }
 
 /** The parts of the blocks to try in turn: the creator's share while that is preferred, and then all. */
-export function shareFirst(
-  { closed: { preferred } }: PoolState,
-  blocks: readonly Block[],
-): (readonly Block[])[] {
+export function shareFirst({ preferred }: PoolState, blocks: readonly Block[]): (readonly Block[])[] {
   return preferred === undefined ? [blocks] : [intersect(blocks, [preferred]), blocks];
 }

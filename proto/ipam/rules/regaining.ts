@@ -3,8 +3,8 @@
  * a merge of two networks. The host asks the owner of each address for it, while the container keeps running.
  * Only the owner's repeated refusal shows that another container has the address. Silence shows nothing.
  *
- * A refusal names no address, but repeats the request's session. A donor of any release ignores that field if
- * the requester has an allocation. These requests therefore carry a random ID there, so that the refusal of
+ * A refusal names no address, but repeats the request's session. A donor has no other use for that field.
+ * These requests therefore carry a random ID there, so that the refusal of
  * another request cannot be mistaken for theirs.
  */
 import type { Owned } from '../allocation.ts';
@@ -60,10 +60,10 @@ export class Regaining {
   /**
    * Sorts the addresses in use into owned and reclaimed ones. Call it before any allocation from new blocks.
    */
-  update(now: number): void {
+  update(): void {
     const [state, space] = [this.#state, this.#space];
     const { own } = state.allocation;
-    if (state.closed.isLeaseless && own !== this.#compared) {
+    if (state.hasAllocation && own !== this.#compared) {
       this.#compared = own;
       for (const address of space.used) {
         if (!holds(state.shared, address) || anyHolds(own, address)) continue;
@@ -71,37 +71,37 @@ export class Regaining {
         state.touch();
       }
     }
-    const usable = space.reclaimed.size === 0 ? [] : state.usable(now);
+    const usable = space.reclaimed.size === 0 ? [] : state.usable();
     for (const address of space.reclaimed) {
       if (!anyHolds(usable, address)) continue;
       space.use(address, space.holders.now.get(address));
       state.touch();
       if (space.reclaimed.size === 0) state.events.push({ type: 'regained' });
     }
-    this.#updateDocker(now);
+    this.#updateDocker();
   }
 
-  #updateDocker(now: number): void {
+  #updateDocker(): void {
     const state = this.#state;
-    const block = state.closed.formerDocker;
-    if (block === undefined || !state.closed.isLeaseless || !state.isValid(now)) return;
+    const block = state.formerDocker;
+    if (block === undefined || !state.isReady) return;
     const isKeptBy = ({ record }: Owned): boolean => intersect(record.allocation.docker, [block]).length > 0;
     if (state.allocation.docker.length > 0 || state.others().some(isKeptBy)) return this.#loseDocker(block);
     if (this.#missingForDocker().length > 0 || !state.fits({ docker: [block] })) return;
-    state.closed.formerDocker = undefined;
+    state.formerDocker = undefined;
     state.change({ docker: [block] });
   }
 
   #loseDocker(block: Block): void {
-    this.#state.closed.formerDocker = undefined;
+    this.#state.formerDocker = undefined;
     this.#state.touch();
     this.#state.events.push({ type: 'docker-lost', blocks: [block] });
   }
 
   /** One address of each part of Docker's former block that this host does not own. */
   #missingForDocker(): bigint[] {
-    const { closed, allocation } = this.#state;
-    return without(closed.formerDocker ? [closed.formerDocker] : [], allocation.own).flatMap((part) => {
+    const { formerDocker, allocation } = this.#state;
+    return without(formerDocker ? [formerDocker] : [], allocation.own).flatMap((part) => {
       let address = part.base;
       while (this.#space.isSpecial(address)) address++;
       return holds(part, address) ? address : [];
@@ -115,7 +115,7 @@ export class Regaining {
     for (const address of this.#attempts.keys()) if (!wanted.has(address)) this.#attempts.delete(address);
     if (this.#request && now < this.#request.untilMs && wanted.has(this.#request.address)) return undefined;
     this.#request = undefined;
-    if (state.closed.members?.has(state.self) !== true || !state.isValid(now)) return undefined;
+    if (!state.members.has(state.self) || !state.isReady) return undefined;
     const dueMsOf = (address: bigint): number => this.#attempts.get(address)?.dueMs ?? 0;
     const due = [...wanted].filter((address) => dueMsOf(address) <= now && holds(state.shared, address));
     for (const address of due.sort((a, b) => dueMsOf(a) - dueMsOf(b))) {
@@ -146,7 +146,7 @@ export class Regaining {
 
   /** The size of the block to ask for. A larger one could contain the addresses of other absent hosts. */
   #bitsAround(address: bigint): number {
-    const { formerDocker } = this.#state.closed;
+    const { formerDocker } = this.#state;
     if (formerDocker !== undefined && holds(formerDocker, address)) return formerDocker.bits;
     const distances = new Set(
       Array.from(this.#space.reclaimed, (each) => (each ^ address).toString(2).length),
@@ -165,8 +165,8 @@ export class Regaining {
     attempt.dueMs = now + (attempt.refusals === 0 ? BUSY_MS : CONFIRM_MS);
     if (attempt.refusals < REFUSALS_NEEDED) return;
     attempt.dueMs = now + REPEAT_MS;
-    const { closed, events } = this.#state;
+    const { formerDocker, events } = this.#state;
     if (this.#space.reclaimed.has(address)) events.push({ type: 'duplicate', address });
-    if (closed.formerDocker && holds(closed.formerDocker, address)) this.#loseDocker(closed.formerDocker);
+    if (formerDocker && holds(formerDocker, address)) this.#loseDocker(formerDocker);
   }
 }

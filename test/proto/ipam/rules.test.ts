@@ -4,20 +4,20 @@
  */
 import t from 'tap';
 import type { Role } from '../../../proto/ipam/allocation.ts';
-import { total } from '../../../proto/ipam/block.ts';
+import { subtract, total } from '../../../proto/ipam/block.ts';
 import { Members } from '../../../proto/ipam/members.ts';
 import { stateOf } from '../../sim/range-cluster.ts';
 import type { RangeHost } from '../../sim/range-cluster.ts';
 import type { RangeFleet } from '../../sim/range-fleet.ts';
-import { dropPackets, fleetOf, restart, sizeOf, use, wait } from './closed-fleet.ts';
-import { DAY_MS, owned, takeInTime } from './pool-cluster.ts';
+import { dropPackets, fleetOf, restart, restoreDisk, sizeOf, use, wait } from './closed-fleet.ts';
+import { DAY_MS, allocationRecordOf, owned, takeInTime } from './pool-cluster.ts';
 
 t.setTimeout(600_000);
 
 const backupsOf = (host: RangeHost): string[] =>
   host.disk!.saved.allocation.backupHosts.map(({ name }) => name);
 
-/** For hosts without leases, which have no timer that must fire on the way. */
+/** The pools have no timer that must fire on the way. */
 function skipDays(fleet: RangeFleet, days: number): void {
   fleet.now += days * DAY_MS;
   wait(fleet);
@@ -182,54 +182,77 @@ void t.test('a renamed host keeps its ranges', async (test) => {
   test.equal(sizeOf(hosts[0]), before);
 });
 
-void t.test('a full list of takeovers from an earlier release is emptied', async (test) => {
-  const { fleet, hosts } = fleetOf([undefined, undefined]);
+void t.test('a full list of takeovers, as leases have left it, is emptied', async (test) => {
+  const { fleet, hosts } = fleetOf(['permanent', 'ephemeral']);
   const { view } = hosts[0].pool!;
   while (view.fits({ takenOver: [...view.allocation.takenOver, 1] }))
     stateOf(view).change({ takenOver: [...view.allocation.takenOver, stateOf(view).random()] });
-  fleet.settle();
-  test.notOk(fleet.startContainers(hosts[1], 1), 'with leases, the donor has no room for a transfer');
-  for (const host of hosts) {
-    fleet.setRole(host, 'permanent');
-    restart(fleet, host);
-  }
   wait(fleet);
   test.ok(fleet.startContainers(hosts[1], 1));
   test.equal(hosts[0].disk!.saved.allocation.takenOver.length, 8);
 });
 
-void t.test('a host with a lease outlives the removal of its backup host', async (test) => {
-  const { fleet, hosts } = fleetOf(['permanent', 'permanent', 'permanent', undefined]);
-  use(fleet, hosts);
-  const older = hosts[3];
-  const removed = fleet.host(backupsOf(older)[0]!);
-  fleet.remove(
-    removed,
-    hosts.find((host) => host !== removed)!,
-  );
-  fleet.settle();
-  fleet.discard(removed);
-  wait(fleet, 120_000);
-  test.equal(fleet.unowned, 0n, 'the ranges are freed without a census');
-  wait(fleet, 3 * DAY_MS);
-  test.ok(fleet.take(older));
-  fleet.checkDisks();
+void t.test('a stored lease is not used until its former backup host shows no takeover', async (test) => {
+  for (const outcome of ['returns', 'has taken it over', 'is removed']) {
+    const { fleet, hosts } = fleetOf(['permanent', 'permanent', 'permanent']);
+    const [backupHost, host, other] = hosts;
+    use(fleet, hosts);
+    const { saved } = host.disk!;
+    fleet.partition((each) => Number(each === backupHost));
+    fleet.crash(host, true);
+    fleet.settle();
+    if (outcome === 'has taken it over') backupHost.pool!.reclaim(fleet.now, host.name);
+    fleet.pump(backupHost);
+    restart(fleet, other);
+
+    host.disk = { ...host.disk!, saved: { ...saved, unconfirmedBy: [backupHost.disk!.saved.incarnation] } };
+    fleet.start(host);
+    skipDays(fleet, 2);
+    test.strictSame(host.pool!.usable(), [], 'it waits');
+
+    if (outcome === 'is removed') fleet.remove(backupHost, other);
+    else fleet.partition(() => 0);
+    wait(fleet);
+    test.ok(fleet.startContainers(host, 1), `it allocates when that host ${outcome}`);
+    test.equal(host.disk.saved.incarnation === saved.incarnation, outcome !== 'has taken it over');
+    fleet.checkDisks();
+  }
 });
 
-void t.test('hosts get leases again when --range-lease is set', async (test) => {
-  const { fleet, hosts } = fleetOf(['permanent', 'permanent', 'permanent', 'ephemeral']);
-  use(fleet, hosts);
-  for (const host of hosts) {
-    fleet.setRole(host, undefined);
-    restart(fleet, host);
+void t.test(
+  'a host that has restored an old range file gets the later one from its backup host',
+  async (test) => {
+    const { fleet, hosts } = fleetOf(['permanent', 'ephemeral']);
+    use(fleet, hosts);
+    const { disk } = hosts[1];
+    fleet.startContainers(hosts[1], 100);
     wait(fleet);
-  }
-  for (const host of hosts) test.ok(fleet.take(host), `${host.name} allocates`);
-  for (const dead of [hosts[3], hosts[1]]) {
-    fleet.crash(dead, true);
-    wait(fleet, 2 * DAY_MS);
-  }
-  test.equal(sizeOf(hosts[0]) + sizeOf(hosts[2]), 4_096, 'silent hosts are taken over');
+    const size = sizeOf(hosts[1]);
+    restoreDisk(fleet, hosts[1], disk);
+    test.equal(sizeOf(hosts[1]), size);
+  },
+);
+
+void t.test('a renamed donor does not transfer a block a second time', async (test) => {
+  const { fleet, hosts } = fleetOf(['permanent', 'ephemeral']);
+  const [donor, receiver] = hosts;
+  fleet.take(receiver);
+  while (receiver.pool!.view.allocation.accepted.length === 0) fleet.run(1);
+  const offer = allocationRecordOf(donor);
+  fleet.crash(donor, true);
+  // The receiver has given the block to a third host.
+  stateOf(receiver.pool!.view).change({ own: [] });
+
+  const keys = new Map([
+    ['renamed', donor.key],
+    ['h2', receiver.key],
+  ]);
+  receiver.pool!.setMembers(new Members(keys, 'permanent'));
+  fleet.pump(receiver);
+  test.equal(receiver.pool!.view.allocation.accepted.length, 1, 'the receiver remembers the transfer');
+  receiver.pool!.learnAllocation('renamed', offer);
+  fleet.pump(receiver);
+  test.equal(sizeOf(receiver), 0);
 });
 
 void t.test('a census does not free a block that moves between the answers of two members', async (test) => {
@@ -247,7 +270,7 @@ void t.test('a census does not free a block that moves between the answers of tw
   dropPackets(fleet, leader, donor);
   fleet.run(100);
   dropPackets(fleet, receiver, leader);
-  const address = donor.pool!.space.largestFree(donor.pool!.usable(fleet.now))!.base + 1n;
+  const address = donor.pool!.space.largestFree(donor.pool!.usable())!.base + 1n;
   test.ok(takeInTime(fleet, receiver, 1_000, address));
   fleet.run(100);
   fleet.sync(leader, donor);
@@ -309,6 +332,40 @@ void t.test('one host can fill a subnet that has standbys', async (test) => {
   test.ok(fleet.startContainers(hosts[0], 254));
 });
 
+void t.test('a host gets every free address of the other hosts, however they are scattered', async (test) => {
+  for (const role of ['permanent', 'ephemeral'] as const)
+    for (const [subnet, size] of [
+      ['10.42.0.0/28', 14],
+      ['10.42.0.0/24', 254],
+    ] as const) {
+      const { fleet, hosts } = fleetOf([role, role], subnet);
+      const [donor, receiver] = hosts;
+      test.ok(fleet.startContainers(donor, size));
+      const freed = [...donor.inUse].filter((address) => address % 2n === 0n);
+      for (const address of freed) {
+        donor.pool!.release(address);
+        donor.inUse.delete(address);
+      }
+      test.ok(fleet.startContainers(receiver, freed.length), `${freed.length} addresses of a ${role} host`);
+      test.notOk(fleet.startContainers(receiver, 1));
+    }
+});
+
+void t.test('a host whose first block is one address asks for more', async (test) => {
+  // The broadcast address is of no use to it.
+  for (const last of [200n, 255n])
+    for (const role of ['permanent', 'ephemeral'] as const) {
+      const { fleet, hosts } = fleetOf(['permanent', role], '10.42.0.0/24');
+      const [donor, receiver] = hosts;
+      const block = { base: fleet.options.subnet.base + last, bits: 0 };
+      stateOf(donor.pool!.view).change({ own: subtract([fleet.options.subnet], block) });
+      stateOf(receiver.pool!.view).change({ own: [block] });
+      wait(fleet);
+      if (role === 'permanent' || last === 255n) test.ok(sizeOf(receiver) > 1, 'it asks in advance');
+      test.ok(fleet.startContainers(receiver, 20), `a ${role} host with .${last}`);
+    }
+});
+
 void t.test('a host asks for more if other containers use all its free addresses', async (test) => {
   const { fleet, hosts } = fleetOf(['permanent', 'ephemeral'], '10.42.0.0/20');
   use(fleet, [hosts[1]]);
@@ -325,7 +382,7 @@ void t.test('a removed creator is taken over from its record only if no standby 
     for (const host of isStandbyUp ? [creator, absent] : [creator, absent, standby]) fleet.crash(host, true);
     fleet.remove(creator, survivor);
     fleet.settle();
-    survivor.pool!.freeRemoved(fleet.now, [{ name: creator.name, hasNewKey: false, isCreator: true }]);
+    survivor.pool!.freeRemoved(fleet.now, creator.name);
     test.ok(fleet.startContainers(survivor, 1));
     test.equal(fleet.unowned, isStandbyUp ? 3_584n : 0n);
     fleet.checkDisks();

@@ -1,5 +1,5 @@
 /**
- * Sizes the blocks of a closed cluster. A host asks for about as many addresses as it uses, so most of the
+ * Sizes the blocks. A host asks for about as many addresses as it uses, so most of the
  * subnet stays free with a few hosts. That part is the reserve. Up to three hosts hold it, so that it
  * outlives the failure of two.
  *
@@ -7,8 +7,7 @@
  * that it can start containers after the others have failed. As a holder, a sleeping laptop would keep half
  * of it.
  */
-import { isEmpty } from '../allocation.ts';
-import type { AllocationRecord, Owned } from '../allocation.ts';
+import type { Allocation, AllocationRecord, Owned } from '../allocation.ts';
 import { total } from '../block.ts';
 import type { Members } from '../members.ts';
 import type { PoolState } from '../state/pool-state.ts';
@@ -58,6 +57,9 @@ export const standbyTotal = (state: PoolState): bigint => BigInt(HOLDERS - 1) <<
 
 const hasBlocks = ({ record }: Owned): boolean => record.allocation.own.length > 0;
 
+/** A single address, which is all that some donors have left, is no share of the subnet. */
+const hasShare = ({ own }: Allocation): boolean => total(own) > 1n;
+
 /** The request that makes this host a holder or a standby, if it should become one. */
 export function reserveRequest(
   state: PoolState,
@@ -102,9 +104,9 @@ function standbyRequest(
   members: Members,
   alive: ReadonlySet<string>,
 ): ReserveRequest | undefined {
-  if (members.role !== 'permanent' || state.allocation.own.length > 0) return undefined;
+  if (members.role !== 'permanent' || hasShare(state.allocation)) return undefined;
   const permanent = state.owners().filter(({ record }) => record.role === 'permanent');
-  const wanted = HOLDERS - permanent.filter(hasBlocks).length;
+  const wanted = HOLDERS - permanent.filter(({ record }) => hasShare(record.allocation)).length;
   const bits = standbyBits(state);
   const topOf = ({ record }: Owned): bigint => record.allocation.own.at(-1)?.base ?? 0n;
   const [donor] = state
@@ -114,7 +116,8 @@ function standbyRequest(
     .sort((a, b) => Number(topOf(b) - topOf(a)));
   if (wanted <= 0 || donor === undefined) return undefined;
   const ahead = permanent.filter(
-    (each) => alive.has(each.name) && !hasBlocks(each) && members.compare(each.name, state.self) < 0,
+    ({ name, record }) =>
+      alive.has(name) && !hasShare(record.allocation) && members.compare(name, state.self) < 0,
   );
   return {
     to: donor.name,
@@ -124,10 +127,6 @@ function standbyRequest(
 }
 
 /** Whether a request is that of a standby, which gets the donor's highest free addresses. */
-export function isForStandby(
-  state: PoolState,
-  requester: AllocationRecord | undefined,
-  bits: number,
-): boolean {
-  return requester?.role === 'permanent' && isEmpty(requester) && bits > firstBits(state);
+export function isForStandby(state: PoolState, requester: AllocationRecord, bits: number): boolean {
+  return requester.role === 'permanent' && !hasShare(requester.allocation) && bits > firstBits(state);
 }

@@ -3,26 +3,19 @@
  * overridden the rules, for example with `reclaim`, by restoring a disk, or by removing a running host.
  *
  * An outdated record looks like an overlap too. The losing host therefore stops allocating from the block at
- * once, but gives it up only when the winner has confirmed its claim:
- *
- * - A query with a random ID asks the winner whether it owns one address of the overlap.
- * - Releases up to 0.7.0 take the query for a request. They refuse it, or transfer a block around the
- *   address. Both responses show that the address was theirs.
+ * once, but gives it up only when the winner has confirmed its claim. A query with a random ID asks the
+ * winner whether it owns one address of the overlap.
  */
 import type { Owned } from '../allocation.ts';
-import type { Ask, Refusal, Refuse } from '../ask.ts';
+import type { Ask, Refuse } from '../ask.ts';
 import { endOf, intersect, merge, overlaps, without } from '../block.ts';
 import type { Block } from '../block.ts';
-import type { Members } from '../members.ts';
-import { isForUs } from '../replication/transfers.ts';
 import type { PoolState } from '../state/pool-state.ts';
 
 /** An outdated record is usually replaced sooner than this, so that no query is needed. */
 const FIRST_QUERY_MS = 30_000;
 /** The confirmations of one such interval cause only one revision. */
 const QUERY_EVERY_MS = 1_000;
-/** A host gives these refusals only for an address that it owns. */
-const CONFIRMATIONS: ReadonlySet<Refusal> = new Set(['address-taken', 'record-full', 'asker-full']);
 
 /** A live member whose record wins some of this host's blocks. */
 interface Winner extends Owned {
@@ -53,15 +46,14 @@ export class Overlaps {
   }
 
   /** Decides which blocks are available. `hasNews` means that this host has a record of each live member. */
-  run(now: number, members: Members, alive: ReadonlySet<string>, hasNews: () => boolean): void {
+  run(now: number, alive: ReadonlySet<string>, hasNews: () => boolean): void {
     const state = this.#state;
     const winners = this.#winners(alive);
     const lost = winners.flatMap(({ blocks }) => blocks);
     const held = [...lost, ...this.#awaitingReturn(alive), ...this.#claimedByAbsent(alive)];
-    state.closed.setAvailable(without(state.allocation.own, held));
+    state.setAvailable(without(state.allocation.own, held));
 
-    const isDoubtful = (winner: Winner): boolean => this.#mayBeOutdated(winner, members, alive);
-    if (winners.length > 0 && hasNews() && !winners.some(isDoubtful)) this.#settle(now, winners);
+    if (winners.length > 0 && hasNews()) this.#settle(now, winners);
     else this.#dispute = undefined;
   }
 
@@ -71,7 +63,7 @@ export class Overlaps {
   }
 
   refused(from: string, { session, reason }: Refuse): void {
-    if (this.#dispute?.id === session && CONFIRMATIONS.has(reason)) this.#dispute.confirmed.add(from);
+    if (this.#dispute?.id === session && reason === 'address-taken') this.#dispute.confirmed.add(from);
   }
 
   #winners(alive: ReadonlySet<string>): Winner[] {
@@ -81,10 +73,7 @@ export class Overlaps {
     });
   }
 
-  /**
-   * The smaller block wins, because it was probably cut from the larger one. A host with a lease never
-   * yields.
-   */
+  /** The smaller block wins, because it was probably cut from the larger one. */
   #lostTo({ name, record }: Owned): Block[] {
     const { self, allocation } = this.#state;
     const known = this.#compared.get(record.allocation.own);
@@ -94,7 +83,7 @@ export class Overlaps {
       for (const theirs of record.allocation.own) {
         if (!overlaps(ours, theirs)) continue;
         if (theirs.bits < ours.bits) lost.push(theirs);
-        else if (record.isLeaseless !== true || (theirs.bits === ours.bits && name < self)) lost.push(ours);
+        else if (theirs.bits === ours.bits && name < self) lost.push(ours);
       }
     }
     if (lost.length === 0) this.#compared.set(record.allocation.own, allocation.own);
@@ -123,23 +112,9 @@ export class Overlaps {
     return absent.flatMap(({ record }) => intersect(inherited, record.allocation.own));
   }
 
-  /**
-   * Whether a host with a lease may have lost or given away blocks that its record still lists. A host has
-   * reported a takeover, an absent backup host may have made one, or this host has a later replica.
-   */
-  #mayBeOutdated({ name, record }: Owned, members: Members, alive: ReadonlySet<string>): boolean {
-    if (record.isLeaseless === true) return false;
-    if (this.#state.mayHaveEnded(record.incarnation)) return true;
-    const { rev, backupHosts } = record.allocation;
-    const replica = this.#state.replicas.get(name);
-    if (replica?.incarnation === record.incarnation && replica.allocation.rev > rev) return true;
-    return backupHosts.some((host) => members.has(host.name) && !alive.has(host.name));
-  }
-
   #settle(now: number, winners: readonly Winner[]): void {
     this.#dispute ??= { dueMs: now + FIRST_QUERY_MS, confirmed: new Set() };
     const dispute = this.#dispute;
-    for (const winner of winners) if (this.#offersOurBlock(winner)) dispute.confirmed.add(winner.name);
     if (now < dispute.dueMs) return;
 
     dispute.dueMs = now + QUERY_EVERY_MS;
@@ -153,14 +128,6 @@ export class Overlaps {
     if (lost.length > 0) this.#giveUp(merge(lost));
   }
 
-  /** Such an offer is an earlier release's response to a query. */
-  #offersOurBlock({ record }: Owned): boolean {
-    const state = this.#state;
-    return record.allocation.transfers.some(
-      (transfer) => isForUs(state, transfer) && intersect([transfer.block], state.allocation.own).length > 0,
-    );
-  }
-
   #query({ name, blocks }: Winner, id: number): void {
     const { options, incarnation } = this.#state;
     const address = endOf(blocks.at(-1)!) - 1n;
@@ -172,7 +139,7 @@ export class Overlaps {
     const state = this.#state;
     const { own, docker } = state.allocation;
     const isLost = (block: Block): boolean => intersect([block], lost).length > 0;
-    state.closed.formerDocker ??= docker.find(isLost);
+    state.formerDocker ??= docker.find(isLost);
     state.change({ own: without(own, lost), docker: docker.filter((block) => !isLost(block)) });
     state.events.push({ type: 'yielded', blocks: lost });
   }

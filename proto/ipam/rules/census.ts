@@ -10,7 +10,7 @@
  * 4. The leader takes the blocks that no record owns or offers.
  *
  * A record either asks or answers, so of two leaders, one sees the result of the other. A census waits for
- * absent and older members, but no allocation waits for a census.
+ * absent members, but no allocation waits for a census.
  */
 import type { CensusMark, Owned } from '../allocation.ts';
 import { merge } from '../block.ts';
@@ -19,7 +19,6 @@ import type { Members } from '../members.ts';
 import { drop } from '../replication/replicas.ts';
 import type { PoolState } from '../state/pool-state.ts';
 import { PRUNABLE_KEPT, abandoned } from './removals.ts';
-import { lostBackupHosts } from './transition.ts';
 
 /** The leader looks for unowned addresses this long after a change, so that backup hosts can act first. */
 const LOOK_AFTER_MS = 2_000;
@@ -47,11 +46,11 @@ export class Census {
 
   run(now: number, members: Members, alive: ReadonlySet<string>): void {
     const state = this.#state;
-    if (!state.closed.isLeaseless || !state.isValid(now)) return;
+    if (!state.isReady) return;
     const all = state.owners();
-    const isComplete = all.length === members.keys.size && all.every(({ record }) => record.isLeaseless);
+    const isComplete = all.length === members.keys.size;
     const isLeader = isComplete && all.every(({ name }) => alive.has(name)) && this.#leads(members, all);
-    const mark = state.closed.census;
+    const mark = state.census;
     if (mark?.isAsking === true && (!isLeader || mark.hash !== members.hash)) this.#stopAsking(mark);
     if (isLeader) this.#lead(now, members);
     else {
@@ -59,8 +58,7 @@ export class Census {
       this.#lookedVersion = -1;
       this.#answer(members, alive);
     }
-    if (isComplete && state.closed.census !== undefined)
-      this.#markPrunable(state.closed.census, members, all);
+    if (isComplete && state.census !== undefined) this.#markPrunable(state.census, members, all);
   }
 
   #leads(members: Members, all: readonly Owned[]): boolean {
@@ -79,8 +77,8 @@ export class Census {
       .filter(({ name, record }) => record.census?.isAsking === true && alive.has(name))
       .sort((a, b) => members.compare(a.name, b.name));
     const mark = leader?.record.census;
-    if (mark === undefined || mark.hash !== members.hash || mark.id === state.closed.census?.id) return;
-    if (this.#settleReplicas(members, mark)) state.closed.setCensus({ ...mark, isAsking: false });
+    if (mark === undefined || mark.hash !== members.hash || mark.id === state.census?.id) return;
+    if (this.#settleReplicas(members, mark)) state.setCensus({ ...mark, isAsking: false });
   }
 
   /** Drops the replicas whose blocks the census will free. The owners of the others must answer first. */
@@ -89,21 +87,15 @@ export class Census {
     let isSettled = true;
     for (const [name, { incarnation, ownerKey }] of state.replicas) {
       const record = state.peers.get(name)?.allocation;
-      const isKnown = ownerKey === undefined ? record?.isLeaseless === true : record?.census?.id === id;
-      if (members.has(name) && !isKnown) isSettled = false;
-      else if (
-        ownerKey === undefined ||
-        ownerKey !== members.keys.get(name) ||
-        record?.incarnation !== incarnation
-      )
-        drop(state, name);
+      if (members.has(name) && record?.census?.id !== id) isSettled = false;
+      else if (ownerKey !== members.keys.get(name) || record?.incarnation !== incarnation) drop(state, name);
     }
     return isSettled;
   }
 
   #lead(now: number, members: Members): void {
     const state = this.#state;
-    const mark = state.closed.census;
+    const mark = state.census;
     if (mark?.isAsking !== true) return this.#startIfNeeded(now, members);
     if (!state.owners().every(({ record }) => record.census?.id === mark.id)) return;
     this.#settleReplicas(members, mark);
@@ -111,7 +103,7 @@ export class Census {
     if (revisions !== this.#revisions) return this.#ask(members, revisions);
     this.#stopAsking(mark);
     this.#pause = { untilMs: now + PAUSE_MS, hash: members.hash };
-    this.#takeUnowned(now, members);
+    this.#takeUnowned(now);
   }
 
   #startIfNeeded(now: number, members: Members): void {
@@ -131,11 +123,11 @@ export class Census {
 
   #ask({ hash }: Members, revisions: string): void {
     this.#revisions = revisions;
-    this.#state.closed.setCensus({ id: this.#state.random(), hash, isAsking: true });
+    this.#state.setCensus({ id: this.#state.random(), hash, isAsking: true });
   }
 
   #stopAsking(mark: CensusMark): void {
-    this.#state.closed.setCensus({ ...mark, isAsking: false });
+    this.#state.setCensus({ ...mark, isAsking: false });
   }
 
   /** The largest of the blocks, as many as leave room in this host's record. */
@@ -146,15 +138,15 @@ export class Census {
     return merge(fitting);
   }
 
-  #takeUnowned(now: number, members: Members): void {
+  #takeUnowned(now: number): void {
     const state = this.#state;
     const blocks = this.#fitting(state.unowned());
     if (blocks.length === 0) return;
     const { own, takenOver } = state.allocation;
-    const former = abandoned(state, lostBackupHosts(state, members))
+    const former = abandoned(state)
       .map(({ incarnation }) => incarnation)
       .slice(-PRUNABLE_KEPT);
-    state.closed.prunable.push(...former);
+    state.prunable.push(...former);
     state.change({ own: merge([...own, ...blocks]), takenOver: [...takenOver, ...former] });
     state.noteInherited(now, blocks);
     state.events.push({ type: 'freed', blocks });
@@ -162,8 +154,7 @@ export class Census {
 
   /** Once all members have answered, their records show which takeovers concern no member any more. */
   #markPrunable({ id, hash }: CensusMark, members: Members, all: readonly Owned[]): void {
-    const { allocation } = this.#state;
-    const { prunable } = this.#state.closed;
+    const { allocation, prunable } = this.#state;
     if (allocation.takenOver.length === prunable.length || hash !== members.hash) return;
     if (!all.every(({ record }) => record.census?.id === id)) return;
     const isUnused = (each: number): boolean =>
