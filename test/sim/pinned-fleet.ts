@@ -2,6 +2,7 @@
  * An open or keyring cluster around one pool. Each host pins the keys of the records that it receives, with
  * the daemon's own code, so the hosts know different members. A crash loses the pins since the last save.
  */
+import { isDeepStrictEqual } from 'node:util';
 import { fromHex } from '../../proto/bytes.ts';
 import { Members } from '../../proto/ipam/members.ts';
 import { pinnedMembers } from '../../proto/ipam/pinned-members.ts';
@@ -97,7 +98,9 @@ export class PinnedFleet extends Fleet {
     this.#update(to);
   }
 
-  /** An operator removes the hosts that are gone, and forgets the former keys of those that are reinstalled. */
+  /**
+   * An operator removes the hosts that are gone, and forgets the former keys of those that are reinstalled.
+   */
   agree(): void {
     for (const host of this.hosts) {
       const { identities, revoked } = this.#trustOf(host);
@@ -129,7 +132,7 @@ export class PinnedFleet extends Fleet {
 
     const members = pinnedMembers(identities, host.name, (name) => this.#isUp(name, host));
     const keys = new Map(members.map(({ name, keyHex }) => [name, keyHex]));
-    if (host.pool === undefined || [...keys].sort().join() === [...trust.keys].sort().join()) return;
+    if (host.pool === undefined || isDeepStrictEqual(keys, trust.keys)) return;
     trust.keys = keys;
     for (const [id, { owner, key }] of host.store) if (keys.get(owner) !== key) host.store.delete(id);
     host.pool.setMembers(new Members(keys, 'permanent', true));

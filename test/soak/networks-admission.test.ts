@@ -1,5 +1,6 @@
 /**
- * Variants of test/netns/networks-admission.test.ts: a newcomer with Docker, and hosts of the previous release.
+ * Variants of test/netns/networks-admission.test.ts: a newcomer with Docker, and hosts of the previous
+ * release.
  */
 import type { Daemon } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';

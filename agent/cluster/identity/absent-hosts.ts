@@ -1,7 +1,7 @@
 /**
- * Tells the hosts of an open or keyring cluster the keys of the members that are down. A host that joins later
- * would otherwise never pin such a key, and would free the addresses of its owner once the older hosts are
- * gone (proto/ipam/pinned-members.ts).
+ * Tells the hosts of an open or keyring cluster the keys of the members that are down. A host that joins
+ * later would otherwise never pin such a key, and would free the addresses of its owner once the older hosts
+ * are gone (proto/ipam/pinned-members.ts).
  *
  * A record has the host's key as its key, and the host's name as its value. One record of a live host is
  * enough, so of several authors, the one whose name sorts first keeps its record.

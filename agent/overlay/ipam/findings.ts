@@ -109,7 +109,8 @@ export function otherOwners({ pool: { view } }: NetworkPool): Owned[] {
 }
 
 /**
- * A host without a range needs a live owner, and a backup host of that owner must be up to record the transfer.
+ * A host without a range needs a live owner, and a backup host of that owner must be up to record the
+ * transfer.
  */
 function donorFindings(pool: NetworkPool, what: string, alive: ReadonlySet<string>): Finding[] {
   const down = new Set<string>();

@@ -31,8 +31,8 @@
  *    allocation (independence.ts).
  * 2. A host that needs addresses asks the host with the most free space (demand.ts, asking.ts).
  * 3. That host, the donor, transfers a block (answering.ts, transfers.ts).
- * 4. The receiver saves and publishes its allocation (publication.ts), and allocates addresses from its blocks
- *    (space.ts).
+ * 4. The receiver saves and publishes its allocation (publication.ts), and allocates addresses from its
+ *    blocks (space.ts).
  * 5. When the host is removed, its backup host or a census frees its blocks (removals.ts, census.ts).
  *
  * Hosts that start alone with the same configuration create separate pools. When they meet, the pool with the
@@ -199,7 +199,9 @@ export class RangePool {
     return peer;
   }
 
-  /** Call it before all other inputs. Records of other hosts are ignored, so pass them again after a change. */
+  /**
+   * Call it before all other inputs. Records of other hosts are ignored, so pass them again after a change.
+   */
   setMembers(members: Members): void {
     this.#state.setMembers(members);
   }
@@ -586,7 +588,9 @@ export class RangePool {
   }
 }
 
-/** Detects records that arrive out of order. The session grows with each start, and the revision within it. */
+/**
+ * Detects records that arrive out of order. The session grows with each start, and the revision within it.
+ */
 function isOlderRecord(record: AllocationRecord, known: AllocationRecord | undefined): boolean {
   if (known === undefined || record.session > known.session) return false;
   return record.session < known.session || record.allocation.rev < known.allocation.rev;

@@ -89,8 +89,8 @@ export class Rules {
 
   /**
    * An allocation that was stored with a lease may have been taken over by its former backup hosts. This host
-   * would find such a takeover in their records, or in that of a host that has taken them over in turn. If one
-   * of these incarnations has vanished, only the records of all members rule the takeover out.
+   * would find such a takeover in their records, or in that of a host that has taken them over in turn. If
+   * one of these incarnations has vanished, only the records of all members rule the takeover out.
    */
   #confirm(): boolean {
     const state = this.#state;

@@ -81,7 +81,9 @@ export class PoolState {
 
   // The fields from here on are not saved.
   members = new Members(new Map(), 'ephemeral');
-  /** The blocks of the allocation that no live member claims too. Undefined while this host waits for news. */
+  /**
+   * The blocks of the allocation that no live member claims too. Undefined while this host waits for news.
+   */
   available: readonly Block[] | undefined;
   /** The `share`, while a member may have a twin. */
   preferred: Block | undefined;
