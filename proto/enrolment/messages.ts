@@ -54,7 +54,7 @@ export type Message =
   | { readonly type: 'forwarder'; readonly keyHex: string }
   /** See uplink-channels.ts. */
   | { readonly type: 'uplink-request'; readonly port: number }
-  /** The secret of a reusable token and its invitation, for another issuer. Workers' tokens use the second. */
+  /** The secret of a reusable token (for administrators or workers) and its invitation, for an issuer. */
   | { readonly type: 'secret' | 'worker-secret'; readonly secret: Uint8Array; readonly bytes: Uint8Array };
 
 /** The type byte is the position in this list, counted from 1. */

@@ -22,7 +22,7 @@ export interface IpOwner extends IpClaim {
   readonly mac: number;
 }
 
-/** The IPs of an endpoint record without duplicates. A record that ends before its claims has its own time. */
+/** The IPs of an endpoint record without duplicates. Without claims, they get the record's time. */
 export function claimedIps({ ips, claims }: EndpointValue, hlc: bigint): ClaimedIp[] {
   const unknown = { sinceMs: hlcMs(hlc), isAssigned: false };
   const claimed = ips.map((ip, i) => ({ ip, ...(claims?.[i] ?? unknown) }));

@@ -1,4 +1,4 @@
-/** Hosts of this release and of the previous one admit each other as workers, and change each other's roles. */
+/** Hosts of this release and of the previous one admit each other as workers, and agree on a demotion. */
 import tap from 'tap';
 import type { Test } from 'tap';
 import { clusterApi } from '../../agent/cluster/enrolment/api.ts';
