@@ -107,6 +107,7 @@ async function leasesEnd(t: Test, program: string): Promise<void> {
   await creator.stop();
   await finding(upgraded, /waits for h1, which may have taken its ranges over/);
   const last = await start(0);
+  await last.ready(1);
   addresses.push(await addressOn(last), await addressOn(upgraded));
   t.equal(new Set(addresses).size, 4);
   await ownedBy(upgraded, ['h1', 'h2']);
