@@ -30,8 +30,6 @@ import { mirrorApi } from '../runtimes/docker/mirror/api.ts';
 import { valueIn } from '../inspect/doctor/config-checks.ts';
 import { gossipApi } from '../cluster/gossip/api.ts';
 import { lockDirectory } from '../platform/store/directory-lock.ts';
-import { checkFormat } from '../platform/store/format-file.ts';
-import { migrateState } from '../platform/store/migrations/migrate.ts';
 import { readAttachmentRecords } from '../runtimes/attachments/records.ts';
 import {
   dependentNetworks,
@@ -42,6 +40,7 @@ import {
 } from './docker-networks.ts';
 import type { DependentNetwork } from './docker-networks.ts';
 import { clearKernel, ownTaps, tapUsage } from './kernel.ts';
+import { prepareState } from './stored-state.ts';
 
 const [step, ...flags] = process.argv.slice(2);
 const isForced = flags.includes('--force');
@@ -61,22 +60,6 @@ function isStateLocked(): boolean {
   const unlock = lockDirectory(stateDir);
   unlock?.();
   return unlock === undefined;
-}
-
-/** Migrates the state unless a daemon has it. Returns the reason if this version cannot use the state. */
-function prepareState(): string | undefined {
-  if (!existsSync(stateDir)) return undefined;
-  const unlock = lockDirectory(stateDir);
-  try {
-    checkFormat(stateDir);
-    if (unlock !== undefined) migrateState(stateDir, { error: (_, message) => print(message) });
-    return undefined;
-  } catch (error) {
-    if (!(error instanceof OverlaydError)) throw error;
-    return `The stored state cannot be examined: ${error.message}. ${error.hint}`;
-  } finally {
-    unlock?.();
-  }
 }
 
 /**
@@ -100,7 +83,7 @@ async function examine(docker: DockerApi): Promise<{ networks: DependentNetwork[
   const driver = basename(socketPath('docker-plugin', DEFAULT_DOCKER_PLUGIN), '.sock');
   const taps = ownTaps();
   const tapNames = taps.map(({ name }) => name);
-  const stateProblem = prepareState();
+  const stateProblem = prepareState(stateDir, print);
   const reasons = stateProblem === undefined ? [] : [stateProblem];
   if (flags.includes('--service-stopped') && isStateLocked())
     reasons.push('overlayd is running, but not as the service. Stop it first.');
@@ -146,7 +129,7 @@ try {
     const docker = new DockerApi(socketPath('docker-socket', DEFAULT_DOCKER_SOCKET));
     process.exitCode = await release(docker).finally(() => docker.close());
   } else if (step === 'clear') {
-    const stateProblem = prepareState();
+    const stateProblem = prepareState(stateDir, print);
     if (stateProblem !== undefined) print(`IP forwarding stays as it is. ${stateProblem}`);
     for (const problem of await clearKernel(stateProblem === undefined ? stateDir : undefined))
       print(problem);

@@ -5,8 +5,10 @@ import { join } from 'node:path';
 import tap from 'tap';
 import type { Test } from 'tap';
 import { checkStateDir } from '../../../../agent/platform/store/checks.ts';
+import { lockDirectory } from '../../../../agent/platform/store/directory-lock.ts';
 import { STATE_FORMAT, readFormat } from '../../../../agent/platform/store/format-file.ts';
 import { migrateState } from '../../../../agent/platform/store/migrations/migrate.ts';
+import { prepareState } from '../../../../agent/uninstall/stored-state.ts';
 import { recordingLog } from '../../recording-log.ts';
 import { scratchDirectory } from '../api/fake-view.ts';
 import { PROCESS_TEST_TIMEOUT_MS, inProcess, overlayd } from '../cli/overlayd.ts';
@@ -43,6 +45,11 @@ for (const [format, message] of [
     for (const command of [['init'], ['leave', '--forget', '--force'], ['claim-state']])
       t.match(await inProcess([...command, ...placeOf(stateDir)]), refusal, command.join(' '));
     t.throws(() => migrateState(stateDir, recordingLog().log), { code: 'OVL_STATE_FORMAT' });
+    t.match(
+      prepareState(stateDir, (line) => t.fail(line)),
+      /cannot be examined/,
+      'the uninstaller',
+    );
     t.strictSame(filesOf(stateDir), { ...FILES, format });
 
     const errors = checkStateDir(stateDir).filter(({ severity }) => severity === 'error');
@@ -57,6 +64,15 @@ void tap.test('a configuration is checked against the state of this host only', 
   const { stdout, stderr } = await inProcess(['config', 'check', file]);
   t.equal((stdout + stderr).match(/a newer version/g)?.length, 1);
   t.match(await inProcess(['config', 'check', '--other-host', file]), { status: 0 });
+});
+
+void tap.test('the uninstaller migrates a directory only while no daemon has it', async (t) => {
+  const stateDir = t.testdir({});
+  const prepare = (): unknown[] => [prepareState(stateDir, (line) => t.fail(line)), readFormat(stateDir)];
+  const unlock = lockDirectory(stateDir)!;
+  t.strictSame(prepare(), [undefined, 1]);
+  unlock();
+  t.strictSame(prepare(), [undefined, STATE_FORMAT]);
 });
 
 void tap.test('only a missing number means format 1', async (t) => {
