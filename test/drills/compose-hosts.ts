@@ -8,7 +8,6 @@ import type { Test } from 'tap';
 import { stringify } from 'yaml';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
 import { DriverHosts } from '../docker/driver-hosts.ts';
-import type { DriverOptions } from '../docker/driver-hosts.ts';
 import { IMAGE, engineProblem, serving } from '../docker/engine.ts';
 import { missing, rootTest } from '../netns/guard.ts';
 import { dockerTerminal } from './docker-terminal.ts';
@@ -32,12 +31,8 @@ export interface ComposeHosts {
 
 export const SHOP: Project = { name: 'shop', services: { db: {}, web: { depends_on: ['db'] } } };
 
-export function composeTest(name: string, body: (t: Test) => Promise<void>, problem?: string): void {
-  rootTest(
-    name,
-    testbedProblem()?.message ?? engineProblem() ?? missing(['docker-compose']) ?? problem,
-    body,
-  );
+export function composeTest(name: string, body: (t: Test) => Promise<void>): void {
+  rootTest(name, testbedProblem()?.message ?? engineProblem() ?? missing(['docker-compose']), body);
 }
 
 /** Writes the project's file on the host, and runs Compose with it. */
@@ -66,9 +61,9 @@ export async function createNetwork(fix: Fix, at: Terminal, name: string): Promi
 }
 
 /** The shop's `db` runs on h1, and its `web` on h2. */
-export async function startShop(t: Test, options: Partial<DriverOptions> = {}): Promise<ComposeHosts> {
+export async function startShop(t: Test): Promise<ComposeHosts> {
   t.setTimeout(900_000);
-  const hosts = await DriverHosts.start(t, { hosts: 2, ...options });
+  const hosts = await DriverHosts.start(t, { hosts: 2 });
   const [h1, h2] = [dockerTerminal(hosts.engine(0)), dockerTerminal(hosts.engine(1))];
   await hosts.createNetwork('blue', [], ['--subnet', '10.61.0.0/24']);
   await Promise.all([compose(h1, SHOP, 'up -d db'), compose(h2, SHOP, 'up -d --no-deps web')]);

@@ -27,11 +27,10 @@ for (const [small, title] of [
     const stream = await NumberStream.open(client, server, server.ipv4);
     // The path towards the smaller host carries a little more than that host can send.
     await untilPathMtu([daemons[2 - small]!], SMALL_MTU + 1);
-    // If h1 is the larger host, it must also have found that limit, because the search leaves the fast path.
-    const limit = small === 1 ? undefined : SMALL_MTU;
-    await until('h1 uses the whole MTU of the smaller host', PATIENCE_MS, async () => {
-      const [peer] = await daemons[0].peers();
-      return peer?.fastPath === 'active' && peer.fastPathProblem?.mtu === limit;
+    await untilPathMtu([daemons[small - 1]!], SMALL_MTU);
+    await until('neither host reports a problem', PATIENCE_MS, async () => {
+      const peers = (await Promise.all(daemons.map((daemon) => daemon.peers()))).flat();
+      return peers.every((peer) => peer.fastPath === 'active' && peer.fastPathProblem === undefined);
     });
     await untilInKernel(stream, daemons);
     await checkEchoes(t, hosts, { client, server, listen: [server.ipv4, 7100] }, 'both directions');

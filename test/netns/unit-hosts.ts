@@ -159,9 +159,8 @@ TimeoutStartSec=infinity
   }
 
   /** Lets the next start run another main.js, such as that of a release. */
-  useProgram(program: string, node = process.execPath): Promise<void> {
-    const commands = commandsOfProgram(this.service.systemd.directory, program);
-    return this.addDropIn(commands.replace(process.execPath, node));
+  useProgram(program: string): Promise<void> {
+    return this.addDropIn(commandsOfProgram(this.service.systemd.directory, program));
   }
 
   async untilState(state: string): Promise<void> {

@@ -46,17 +46,6 @@ export function buildRelease(release: string): string {
   return withLock(release, () => build(release));
 }
 
-/** Returns the path of Node.js 20. On Node.js 26, the releases up to 0.7.0 cannot use their helper. */
-export function nodeOfReleases(): string {
-  const directory = join(ROOT, '.cache', 'node20');
-  return withLock('node20', () => {
-    // node.sh writes the licence last.
-    if (!existsSync(join(directory, 'LICENSE')))
-      execFileSync(join(ROOT, 'packaging/node.sh'), ['20', directory], { stdio: ['ignore', 2, 2] });
-    return join(directory, 'node');
-  });
-}
-
 function withLock(name: string, action: () => string): string {
   mkdirSync(join(ROOT, '.cache'), { recursive: true });
   const lock = openSync(join(ROOT, '.cache', `${name}.lock`), 'w');

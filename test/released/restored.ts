@@ -14,7 +14,7 @@ import { diskCalls } from '../agent/platform/store/disk-calls.ts';
 import { recordingLog } from '../agent/recording-log.ts';
 
 /** The lines that a daemon logs when it cannot use a file of its state directory. */
-export const REFUSED_FILE = /"level":"(error|fatal)"|"level":"warn".*\/state\//;
+const REFUSED_FILE = /"level":"(error|fatal)"|"level":"warn".*\/state\//;
 
 export function restoreState(host: Host, archive: string): void {
   const state = join(host.scratch, 'state');
