@@ -12,5 +12,6 @@ trap 'rm -rf "$work"' EXIT
 "$here/tree.sh" "$work/$name/tree" bundled "${1/amd64/x64}"
 install -m 755 "$here/install.sh" "$work/$name/install"
 install -m 755 "$here/uninstall.sh" "$work/$name/uninstall"
+install -m 755 "$here/upgrade-check.sh" "$work/$name/"
 install -m 644 "$here/../LICENSE" "$work/$name/"
 tar -C "$work" --owner=0 --group=0 --sort=name -czf "$2/$name.tar.gz" "$name"

@@ -23,6 +23,7 @@ refuse_node() {
   refuse 'overlayd is installed as a Debian package. Upgrade that package, or run "apt remove overlayd" first.'
 [ ! -e "$root/opt/overlayd/rpm" ] ||
   refuse 'overlayd is installed as an RPM package. Upgrade that package, or run "rpm -e overlayd" first.'
+[ -n "$root" ] || "$here/upgrade-check.sh"
 
 build_tree() {
   needed=$(sed -n 's/.*"node": ">=\(.*\)".*/\1/p' "$here/../package.json")

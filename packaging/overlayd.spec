@@ -38,6 +38,9 @@ find "%{buildroot}/usr" -type d -empty -delete
 %dir %attr(700, root, root) /etc/overlayd
 
 %pre
+(
+%include %{overlayd_work}/upgrade-check
+) || exit 1
 [ -e /opt/overlayd/host ] || install -D -m 644 /dev/null /opt/overlayd/first-installation
 
 # This runs after the files of the previous version are gone, and after a policy of the same transaction.

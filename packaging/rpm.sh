@@ -36,6 +36,9 @@ echo 'This file tells the installation scripts that overlayd was installed as an
   find opt usr ! -type d \( -name '*.cache' -printf '%%verify(not filedigest size mtime) ' -o -true \) -printf '"/%p"\n'
 ) >"$work/files"
 
+# The spec includes this script, and would take a single percent sign for a macro.
+sed '1d; s/%/%%/g' "$here/upgrade-check.sh" >"$work/upgrade-check"
+
 # In a version of RPM, a tilde marks a pre-release.
 rpmbuild -bb --quiet --target "$machine-linux" --define "_topdir $work" --define "_rpmdir $work/out" \
   --define "_dbpath $work/database" --define "_tmppath $work" \

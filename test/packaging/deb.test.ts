@@ -94,6 +94,11 @@ rootTest(
       sub.match(await must(`${PACKAGING}install.sh`), /overlayd init .*\n.*overlayd join TOKEN/);
       configure();
       await work();
+      const installed = await must('stat', '-c', '%i %z', '/opt/overlayd');
+      configure('wire-version: 2\n');
+      sub.match(await attempt(`${PACKAGING}install.sh`, '--build'), { status: 1, stderr: /was removed/ });
+      sub.equal(await must('stat', '-c', '%i %z', '/opt/overlayd'), installed, 'a refusal replaces nothing');
+      configure();
       sub.match(await must(`${PACKAGING}install.sh`), /systemctl restart overlayd$/, 'an upgrade');
       await removeNetwork();
 

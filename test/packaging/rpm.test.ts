@@ -104,6 +104,22 @@ rootTest(
       sub.equal(await shell(b, 'rpm --verify overlayd && test -e /var/lib/overlayd/identity'), '');
     });
 
+    await t.test('a refused upgrade leaves the package and the service as they are', async (sub) => {
+      const state = 'rpm -q overlayd && rpm --verify overlayd && systemctl show -p InvocationID overlayd';
+      const before = await shell(b, state);
+      const script = readFileSync(`${PACKAGING}upgrade-check.sh`, 'utf8').replace(/.*\n/, '');
+      sub.ok(
+        (await shell(b, 'rpm -q --scripts overlayd')).includes(script),
+        'rpmbuild keeps the check intact',
+      );
+
+      await shell(b, "echo 'wire-version: 2' >>/etc/overlayd/overlayd.yaml");
+      const refusal = await outputOf(b, `dnf install -y ./overlayd-${VERSION}-2.*.rpm; echo exit $?`);
+      sub.match(refusal, /"wire-version" was removed[^]*exit 1\n$/);
+      sub.equal(await shell(b, state), before);
+      await shell(b, `sed -i /^wire-version/d ${/Delete it from (\S+)\./.exec(refusal)![1]}`);
+    });
+
     await t.test('the old daemon forwards during an upgrade', async (sub) => {
       await shell(a, 'docker run -d --name client --network blue busybox sleep 1d');
       await shell(b, 'docker run -d --name server --network blue busybox sleep 1d');

@@ -9,6 +9,7 @@ const MAIN_TESTS: readonly (readonly [changed: RegExp, test: string])[] = [
   [/^packaging\/(helm|kubernetes)\//, 'packaging/kubernetes'],
   [/^(packaging\/(?!helm|kubernetes)|agent\/uninstall\/)/, 'packaging/deb'],
   [/^packaging\/(rpm\.sh|overlayd\.spec)/, 'packaging/rpm'],
+  [/^packaging\/upgrade-check/, 'packaging/upgrade-check'],
   [/^packaging\/selinux\/|^agent\/inspect\/doctor\/selinux/, 'packaging/selinux'],
   [/^agent\/inspect\/doctor\/unit-failure/, 'packaging/unit-failure'],
   [/^agent\/runtimes\/(netavark|podman)\//, 'docker/podman'],

@@ -223,6 +223,9 @@ rootTest('the archive installs on hosts without Node.js', problem, async (t) => 
   await t.rejects(shell(a, `tar -xf ${NAME}-linux-arm64.tar.gz && ${NAME}-linux-arm64/install`), {
     message: /cannot run here[^]*architecture \(x86_64\)/,
   });
+  await shell(a, "echo 'wire-version: 2' >>/etc/overlayd/overlayd.yaml");
+  await t.rejects(shell(a, `${NAME}-linux-amd64/install`), { message: /"wire-version" was removed/ });
+  await shell(a, 'sed -i /^wire-version/d /etc/overlayd/overlayd.yaml');
   t.match(await shell(a, `${NAME}-linux-amd64/install`), 'systemctl restart overlayd', 'an upgrade');
   await shell(a, 'systemctl restart overlayd');
   await until('the hosts have a new session', STEP_MS, () => ping().catch(() => false));
