@@ -192,15 +192,14 @@ matches_port() { # RULE PORT
 }
 
 # Prints the denials that name a mesh port as 0.3.0 showed it: by the virtual IP, or by the host's port.
-old_denials() { # SAVED_RULES
-  mesh_ports=$(grep -so '"hostPort":[0-9]*' "$state/mesh-ports.json" | cut -d: -f2)
+old_denials() { # SAVED_RULES HOST_PORTS
   printf '%s\n' "$1" | grep -E '^-A DOCKER-USER .*-j (DROP|REJECT)' | while read -r rule; do
     case $rule in
       *' ! -d '*) ;;
       *' -d 240.0.0.1/32 '* | *' -d fd8e:6f76:6c64::f001/128 '*) printf '%s\n' "$rule" && continue ;;
       *' -d '*) continue ;;
     esac
-    for port in $mesh_ports; do
+    for port in $2; do
       matches_port "$rule" "$port" && printf '%s\n' "$rule" && break
     done
   done
@@ -212,13 +211,16 @@ may_have_old_rules() {
 
 # Up to 0.3.0, a rule could close a mesh port by the host's port. The releases from 0.4.0 to 0.8.0 keep such a
 # rule in force with a copy in OVERLAYD-MESH. That chain is missing before 0.4.0, and from a boot until the
-# daemon starts, so the rules themselves decide then.
+# daemon starts, so the rules themselves decide then. A rule for the virtual IP counts even without a copy,
+# because the new daemon does not start with it (agent/overlay/ports/first-start.ts).
 check_firewall() {
   saved=$({ iptables-save; ip6tables-save; } 2>/dev/null)
   rules=$(printf '%s\n' "$saved" | grep '^-A OVERLAYD-MESH .*-j DROP' | sed 's/OVERLAYD-MESH/DOCKER-USER/')
   installed=$(sed -n 's/^  "version": "\(.*\)",$/\1/p' "$program/package.json")
   if [ -z "$rules" ] && may_have_old_rules; then
-    [ -n "$status" ] && ! is_older "$installed" 0.4.0 || rules=$(old_denials "$saved")
+    host_ports=$(grep -so '"hostPort":[0-9]*' "$state/mesh-ports.json" | cut -d: -f2)
+    [ -z "$status" ] || is_older "$installed" 0.4.0 || host_ports=''
+    rules=$(old_denials "$saved" "$host_ports")
     ! command -v iptables-save >/dev/null || iptables-save >/dev/null 2>&1 ||
       refuse 'The firewall rules cannot be read, so it is unknown whether the upgrade would open a mesh port.' \
         'Run "iptables-save", and correct the error that it prints.'

@@ -63,9 +63,9 @@ unitTest('a restart lets no container become the router of the host', async (t) 
       check: 'tap-route',
       what: /from a container on tap0.*fd99::\/64, ::\/0 via fe80::/,
       async mishap() {
-        // This route lets the next advertisement pass the filter.
+        // The kernel adds these when an advertisement arrives without the filter.
+        host.ip('address', 'add', 'fd99::5/64', 'dev', 'tap0', 'valid_lft', '3600', 'preferred_lft', '3600');
         host.ip('-6', 'route', 'add', 'default', 'via', 'fe80::99', 'dev', 'tap0', 'proto', 'ra');
-        await isUnaffected();
       },
       works: isUnaffected,
     });

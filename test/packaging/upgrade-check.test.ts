@@ -39,7 +39,7 @@ void tap.test('the script has the values of the program', async (t) => {
   const script = readFileSync(SCRIPT, 'utf8');
   t.equal(/^previous_release=(.*)/m.exec(script)?.[1], PREVIOUS_RELEASE);
   const removed = /^removed_settings='(.*)'/m.exec(script)![1]!.split(' ');
-  for (const key of REMOVED_SETTINGS.keys()) t.ok(removed.includes(key), key);
+  t.strictSame(removed.sort(), [...REMOVED_SETTINGS.keys()].sort());
 });
 
 async function startHosts(t: Test, count: number): Promise<SystemdHost[]> {
@@ -200,7 +200,14 @@ rootTest('the check reads the output and the state of every release', PROBLEM, a
     }
 
     await installSample(host, PREVIOUS);
-    await shell(host, `rm /run/overlayd/overlayd.sock; iptables -A ${BAN}`);
+    printAt(host, 'peers', []);
+    await shell(host, `sed -i s/false/true/ ${STATE}/upgrade.json; iptables -A ${BAN}`);
+    sub.equal(await check(host), PASSES, 'a running daemon knows better which port needs a copy');
+    await shell(host, 'iptables -R DOCKER-USER 1 -d 240.0.0.1 -j DROP');
+    sub.match(await check(host), /would open mesh ports[^]*exit 1/, 'the virtual IP always counts');
+
+    await installSample(host, PREVIOUS);
+    await shell(host, `iptables -F DOCKER-USER; rm /run/overlayd/overlayd.sock; iptables -A ${BAN}`);
     sub.equal(await check(host), PASSES, 'a host that never made copies passes');
     await shell(host, `sed -i s/false/true/ ${STATE}/upgrade.json`);
     sub.match(await check(host), /would open mesh ports[^]*exit 1/, 'a stopped daemon would make the copy');
