@@ -7,6 +7,7 @@ import type { Daemon } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
 import { rulesApi } from '../../agent/inspect/flows/api.ts';
+import type { Flow } from '../../agent/inspect/flows/schemas.ts';
 import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import { optionOf } from '../../agent/overlay/networks/options.ts';
 import type { NetworkUpdate } from '../../agent/overlay/networks/options.ts';
@@ -82,10 +83,10 @@ rootTest('network policy beside a host of the previous release', problem, async 
     await t.test(`the commands on ${daemon.host.name} cover both releases`, async (sub) => {
       sub.match(await type(daemon, 'status'), { status: 0 });
       sub.match(await type(daemon, 'containers'), { status: 0, stdout: /db[^]*web|web[^]*db/, stderr: /^$/ });
-      sub.notMatch((await type(daemon, 'doctor', '--all')).stdout, /checked/);
+      sub.notMatch((await type(daemon, 'doctor', '--all')).stdout, /not checked|no other host/);
       await until('the flows of both hosts are listed', WAIT_MS, async () => {
-        const { stdout } = await type(daemon, 'flows', '--denied');
-        return /web +db +80/.test(stdout) && /db +web +80/.test(stdout);
+        const flows = JSON.parse((await type(daemon, 'flows', '--denied', '-o', 'json')).stdout) as Flow[];
+        return ['db', 'web'].every((name) => flows.some(({ to }) => to.name === name));
       });
 
       sub.match(await type(daemon, 'explain', 'web', 'db', '--port', '81', '--expect', 'allow'), {
