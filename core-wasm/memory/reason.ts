@@ -225,21 +225,21 @@ export const REASON_POLICY_PENDING: u32 = 57;
  * A packet from this host or from outside has the source address of a container on a network that enforces
  * policy.
  */
-export const REASON_POLICY_SPOOFED: u32 = 59;
+export const REASON_POLICY_SPOOFED: u32 = 58;
 
 // Hosts behind a router.
 /**
  * The network is not encrypted, and a port-translating router lies between the two hosts. Run `overlayd
  * networks update NAME --encrypted`.
  */
-export const REASON_ROUTER_UNENCRYPTED: u32 = 60;
+export const REASON_ROUTER_UNENCRYPTED: u32 = 59;
 
 // Fair queueing.
 /**
  * A container sends faster than this host's daemon can forward, and its queue in the daemon is full. TCP
  * slows down in response. Other containers have their own queues.
  */
-export const REASON_BACKLOG_FULL: u32 = 61;
+export const REASON_BACKLOG_FULL: u32 = 60;
 
 // Roles.
 /**
@@ -247,7 +247,7 @@ export const REASON_BACKLOG_FULL: u32 = 61;
  * `overlayd peers` shows the networks of each worker, and `overlayd peers demote HOST --networks` changes
  * them.
  */
-export const REASON_NOT_GRANTED: u32 = 62;
+export const REASON_NOT_GRANTED: u32 = 61;
 
 /** The number of reasons, which is the highest reason + 1. */
-export const REASONS: u32 = 63;
+export const REASONS: u32 = 62;

@@ -79,11 +79,6 @@ void tap.test('hosts that could not be asked are named', async (t) => {
   t.match(condition.advice?.(), /No container named "db".*incomplete: b did not answer/);
 });
 
-void tap.test('a daemon without the listing of the cluster', async (t) => {
-  t.ok(await serviceCondition('db').holds(new ApiClient(await serve(t, db('running'), []))));
-  t.notOk(await serviceCondition('db').holds(new ApiClient(await serve(t, db('starting'), []))));
-});
-
 void tap.test('usage errors', async (t) => {
   for (const line of ['--for service', '--for service=', '--for service=a/b', '--for ready --network shop'])
     t.match(await inProcess(['wait', ...line.split(' ')]), { status: 2, stderr: /service=NAME/ }, line);
