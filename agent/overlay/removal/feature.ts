@@ -41,8 +41,8 @@ export interface RemovalOptions {
 }
 
 /**
- * By then the address pools regard any revocation as a removal. The extra
- * hours are for a host that has slept, and has yet to learn the age of the revocation.
+ * By then the address pools regard any revocation as a removal. The extra hours are for a host that has
+ * slept, and has yet to learn the age of the revocation.
  */
 const RECORD_KEPT_MS = RECENT_MS + 2 * 3_600_000;
 /** The interval of attempts to take over the ranges of removed hosts. */
