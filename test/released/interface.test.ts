@@ -9,16 +9,9 @@ import { BUILD_INFO } from '../../agent/platform/metrics/registry.ts';
 import { buildProgram } from '../../agent/program.ts';
 import { METRICS } from '../../agent/reference/metrics.ts';
 import { ROUTE_SPECS } from '../../agent/run/routes.ts';
-import { PREVIOUS, sample } from './samples.ts';
+import { PREVIOUS, REMOVED, sample } from './samples.ts';
 
 const PROSE = new Set(['summary', 'description']);
-/** What the previous release has, and this version lacks on purpose. The changelog names each of them. */
-const REMOVED = {
-  settings: ['range-lease', 'wire-version'],
-  flags: ['overlayd run --range-lease', 'overlayd run --wire-version'],
-  fields: [' components schemas Adoption properties hosts items properties state enum[] = outdated'],
-  dropReasons: ['policy-old-host'],
-};
 
 const ignore = (): void => undefined;
 const program = await buildProgram({

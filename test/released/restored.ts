@@ -12,6 +12,7 @@ import { STATE_FORMAT, readFormat } from '../../agent/platform/store/format-file
 import { migrateState } from '../../agent/platform/store/migrations/migrate.ts';
 import { diskCalls } from '../agent/platform/store/disk-calls.ts';
 import { recordingLog } from '../agent/recording-log.ts';
+import { REMOVED } from './samples.ts';
 
 /** The lines that a daemon logs when it cannot use a file of its state directory. */
 const REFUSED_FILE = /"level":"(error|fatal)"|"level":"warn".*\/state\//;
@@ -63,9 +64,10 @@ export async function showsFields(
   ask: () => Promise<object>,
   released: readonly string[],
 ): Promise<void> {
+  const removed = REMOVED.dropReasons.map((reason) => `.drops.${reason}: number`);
   const lacking = async (): Promise<string[]> => {
     const current = fieldsOf(await ask());
-    return released.filter((field) => !current.includes(field));
+    return released.filter((field) => !current.includes(field) && !removed.includes(field));
   };
   await until(what, 20_000, async () => (await lacking()).length === 0).catch(() => undefined);
   t.strictSame(await lacking(), [], `the fields of ${what}`);

@@ -19,6 +19,14 @@ export type Release = (typeof RELEASES)[number];
 /** The commit of `PREVIOUS_RELEASE` (proto/versions.ts). Tests of mixed clusters and upgrades run it. */
 export const PREVIOUS = 'b778975' satisfies Release;
 
+/** What the previous release has, and this version lacks on purpose. The changelog names each of them. */
+export const REMOVED = {
+  settings: ['range-lease', 'wire-version'],
+  flags: ['overlayd run --range-lease', 'overlayd run --wire-version'],
+  fields: [' components schemas Adoption properties hosts items properties state enum[] = outdated'],
+  dropReasons: ['policy-old-host'],
+};
+
 export function isSince(release: Release, first: Release): boolean {
   return RELEASES.indexOf(release) >= RELEASES.indexOf(first);
 }

@@ -9,6 +9,7 @@ import { ApiClient } from '../../agent/platform/api/client.ts';
 import type { Daemon, Host } from '../../agent/demo/hosts.ts';
 import { identityApi } from '../../agent/cluster/identity/api.ts';
 import { ipamApi } from '../../agent/overlay/ipam/api.ts';
+import type { NetworkRanges } from '../../agent/overlay/ipam/schemas.ts';
 import { keyringApi } from '../../agent/cluster/keyring/api.ts';
 import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import type { FdbEntry } from '../../agent/overlay/networks/schemas.ts';
@@ -68,7 +69,12 @@ async function checkHost(t: Test, release: Release, daemon: Daemon): Promise<voi
   const ranges = async (): Promise<object> => [
     await api.ask(ipamApi.ranges, { parameters: { name: 'green' } }),
   ];
-  await shows(t, 'address ranges', ranges, printed('ranges-green'));
+  // Only a lease has backup hosts, and the migration ends the leases.
+  const withoutLeases = (printed('ranges-green') as NetworkRanges[]).map((network) => ({
+    ...network,
+    ranges: network.ranges.map((range) => ({ ...range, guardians: [] })),
+  }));
+  await shows(t, 'address ranges', ranges, withoutLeases);
   await shows(t, 'identities', () => api.ask(identityApi.list), printed('identities'));
   await shows(t, 'gossip keys', () => api.ask(keyringApi.list), printed('keyring'));
   await shows(
