@@ -3,6 +3,7 @@
  * the attached networks and address ranges. Read-only.
  */
 import { parseBlock, blockText } from '../../../proto/ipam/block.ts';
+import type { Block } from '../../../proto/ipam/block.ts';
 import { configuredId } from '../../../proto/networks/resolve.ts';
 import type { RunConfig } from '../../platform/config/run-config.ts';
 import { hasEgress } from '../../runtimes/docker/driver/idle-gateway.ts';
@@ -45,7 +46,7 @@ export function keptNetworks({
 
 const idOf = ({ made }: { readonly made: { readonly id: string } }): string => made.id;
 
-/** Our own ranges, and those of which we keep a replica. */
+/** The ranges of this host. Only a daemon knows those of the other hosts. */
 function rangesOf(
   stateDir: string,
   ids: readonly string[],
@@ -59,19 +60,9 @@ function rangesOf(
       const saved = new RangeFile(stateDir, { id, family, subnet: block }).peek()?.state;
       // This host has no part in the address pool under this ID.
       if (saved === undefined || saved.allocation.own.length === 0) continue;
-      const replicas = [...saved.replicas].map(([host, { allocation }]) => ({
-        host,
-        isOurs: false,
-        allocation,
-      }));
-      return [{ host: '', isOurs: true, allocation: saved.allocation }, ...replicas].map(
-        ({ host, isOurs, allocation: { own, docker } }) => ({
-          host,
-          isOurs,
-          cidrs: own.map((each) => blockText(each, family)),
-          docker: docker.map((each) => blockText(each, family)),
-        }),
-      );
+      const texts = (blocks: readonly Block[]): string[] => blocks.map((each) => blockText(each, family));
+      const { own, docker } = saved.allocation;
+      return [{ host: '', isOurs: true, cidrs: texts(own), docker: texts(docker) }];
     }
     return [];
   });

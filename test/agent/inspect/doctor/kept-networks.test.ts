@@ -36,7 +36,7 @@ const RED: MadeNetwork = {
 };
 const { log } = recordingLog();
 
-void tap.test('the configuration alone; the ranges and copies of the state folder', async (t) => {
+void tap.test('the configuration alone; the ranges of the state folder', async (t) => {
   const directory = t.testdir();
   const network = { ...CONFIGURED, name: 'blue', vni: 7, subnet: '10.42.0.0/24', gateway: '10.42.0.1' };
   const subnet = { subnet: '10.42.0.0/24', gateway: '10.42.0.1' };
@@ -48,19 +48,19 @@ void tap.test('the configuration alone; the ranges and copies of the state folde
   const cluster = new PoolHosts(directory);
   cluster.networks = [{ ...BLUE, id: configuredId(network) }];
   const a = cluster.start('a');
-  const b = cluster.start('b');
-  const asked = b.handOut.request('blue', { family: 4 });
+  const asked = a.handOut.dockerRange('blue', 16);
   cluster.run(10_000);
   await asked;
-  await a.handOut.dockerRange('blue', 16);
-  cluster.run(1_000);
-  const ours = { host: '', isOurs: true, cidrs: ['10.42.0.0/25'], docker: ['10.42.0.112/28'] };
-  const theirs = { host: 'b', isOurs: false, cidrs: ['10.42.0.128/25'], docker: [] };
+  // The second host is a standby, and gets the highest free sixteenth of the subnet.
+  cluster.start('b');
+  cluster.run(60_000);
+  const cidrs = ['10.42.0.0/25', '10.42.0.128/26', '10.42.0.192/27', '10.42.0.240/28'];
+  const ours = { host: '', isOurs: true, cidrs, docker: ['10.42.0.240/28'] };
   const stateDir = join(directory, 'a');
   t.strictSame(keptNetworks({ networks: [network], stateDir }), [
     {
       ...found,
-      subnets: [{ ...subnet, ipRange: '10.42.0.112/28', isGiven: false, ranges: [ours, theirs] }],
+      subnets: [{ ...subnet, ipRange: '10.42.0.240/28', isGiven: false, ranges: [ours] }],
     },
   ]);
   t.match(keptNetworks({ networks: [{ ...network, ipRange: '10.42.0.64/26' }], stateDir }), [
