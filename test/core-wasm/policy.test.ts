@@ -478,7 +478,9 @@ for (const { version, own, next, gateway, outside, host, tooBig, echo } of FAMIL
     sub.equal(core.outcome('peer', syn(inbound)), 'port 1');
     core.h.peer(PEER, OTHER_HOST, 1472, core.h.flags('PEER_LEARN'));
     sub.equal(core.outcome('peer', data(inbound)), 'policy-in');
+    core.verdicts();
     sub.equal(core.outcome('tunnel', syn({ ...inbound, sourcePort: 1 })), 'policy-in');
+    sub.match(core.verdicts().records, [{ verdict: 'denied', cause: 'old-host' }], 'no rule is missing');
     sub.equal(core.outcome(1, udpFrame(reversed(inbound))), 'peer');
     sub.equal(core.outcome('peer', udpFrame(inbound)), 'port 1');
     core.h.peer(PEER, OTHER_HOST, 1472);

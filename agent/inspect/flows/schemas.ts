@@ -75,7 +75,7 @@ export const decisionSchema = z.object({
   cause: z
     .enum(['open', 'rule', 'no-rule', 'pending', 'old-host'])
     .describe(
-      'open: the container has no rules for this direction; pending: its rules were not known; old-host: only in flows that an earlier version has logged',
+      'open: the container has no rules for this direction; pending: its rules were not known; old-host: the sender is a static peer',
     ),
   rule: text.optional().describe('The text of the rule that matched'),
   number: count

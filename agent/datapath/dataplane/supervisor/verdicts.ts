@@ -24,7 +24,7 @@ const RECORD = {
 } as const;
 const EVENTS = ['new', 'answered', 'changed', 'sum', 'active'] as const;
 const VERDICTS = ['allowed', 'audited', 'denied'] as const;
-const CAUSES = ['open', 'rule', 'no-rule', 'pending'] as const;
+const CAUSES = ['open', 'rule', 'no-rule', 'pending', 'old-host'] as const;
 const DIRECTIONS = ['out', 'in'] as const;
 const WITH_PORTS: ReadonlySet<number> = new Set([PROTOCOLS.tcp, PROTOCOLS.udp, PROTOCOLS.sctp]);
 

@@ -292,7 +292,7 @@ void tap.test(
   },
 );
 
-void tap.test('a stored log opens whole although a line has a cause that no verdict gets', async (t) => {
+void tap.test('a stored log keeps the denials of a static peer', async (t) => {
   const directory = t.testdir();
   const lines = [
     line('in', web, db, { verdict: 'denied', cause: 'old-host' }, { port: 1 }),
