@@ -46,7 +46,7 @@ export async function addEgressNetwork(bed: HostPair, isEncrypted: boolean): Pro
     return reports.map((report, side) => {
       const { frames, fastPath } = JSON.parse(report) as Status;
       const before = counted[side]!;
-      const now = { all: frames.fromTap + frames.fromTunnel, kernel: fastPath!.frames };
+      const now = { all: frames.fromTap + frames.fromTunnel, kernel: fastPath.frames };
       counted[side] = now;
       return 100 * (1 - (now.kernel - before.kernel) / (now.all - before.all));
     });

@@ -145,7 +145,7 @@ export async function checkBulkTraffic(
   for (const node of staysInKernel ? cluster.nodes : []) {
     const count = async (): Promise<{ all: number; kernel: number }> => {
       const { frames, fastPath } = await statusOf(cluster, node);
-      return { all: frames.fromTap + frames.fromTunnel, kernel: fastPath!.frames };
+      return { all: frames.fromTap + frames.fromTunnel, kernel: fastPath.frames };
     };
     // The counters of the kernel are read once a second, and the first probe of the fast path may still be
     // under way.

@@ -223,9 +223,9 @@ rootTest('outbound rules by DNS name', problem, async (t) => {
   if (process.env['OVERLAYD_FAST_PATH'] === 'off') return;
   await t.test('connections to a known address stay in the kernel', async (sub) => {
     await until('the connections have cache entries', WAIT_MS, async () => {
-      const before = (await daemon.status()).fastPath!.frames;
+      const before = (await daemon.status()).fastPath.frames;
       await client(job, 'reach', ...Array.from({ length: 20 }, () => `${API}:80`));
-      return before > 0 && (await daemon.status()).fastPath!.frames > before;
+      return before > 0 && (await daemon.status()).fastPath.frames > before;
     });
     await whileFrozen(daemon, () => expect(sub, job, { [`${API}:80`]: 'ok' }, 'the daemon is stopped'));
   });

@@ -83,7 +83,7 @@ async function formsAndOutlastsOutage(t: Test): Promise<void> {
   server.forbidden.clear();
   await Promise.all([a.ready(1), b.ready(1)]);
   const [first, second] = await Promise.all([a.status(), b.status()]);
-  t.equal(first.cluster!.id, second.cluster!.id);
+  t.equal(first.cluster.id, second.cluster.id);
   t.match(second.networks, [{ name: 'pods', subnet: '10.200.0.0/16', encrypted: true, tap: undefined }]);
   t.equal(second.networks.length, 1);
   t.match(await apiOf(b).ask(networksApi.show, PODS), { labels: { 'overlayd.policy': 'labels' } });
@@ -215,7 +215,7 @@ async function joinsExistingCluster(t: Test): Promise<void> {
   putSecret(nodes.server, { token: `${(await invite(old, 3600)).token}\n` });
   const first = nodes.start(nodes.addNode());
   await first.ready(1);
-  t.equal((await first.status()).cluster!.id, (await old.status()).cluster!.id);
+  t.equal((await first.status()).cluster.id, (await old.status()).cluster.id);
   t.match(await apiOf(first).ask(networksApi.show, PODS), { encrypted: true });
 
   await nodes.server.stop();

@@ -160,7 +160,7 @@ netnsTest(
       await until('the new daemon has written the entries', WAIT_MS, async () => {
         const before = await framesInDaemons(daemons);
         const { answered } = await exchange(client, all, 20, SILENCE_MS);
-        const hasTakenOver = (await daemon.status()).fastPath!.frames > 0;
+        const hasTakenOver = (await daemon.status()).fastPath.frames > 0;
         return hasTakenOver && answered === all.length * 20 && (await framesInDaemons(daemons)) - before < 20;
       });
     }

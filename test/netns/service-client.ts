@@ -89,7 +89,7 @@ export class ServiceClient {
   async untilFastPath(apis: readonly ApiClient[]): Promise<void> {
     const isActive = async (api: ApiClient): Promise<boolean> => {
       const [[peer], { fastPath }] = [await api.ask(statusApi.peers), await api.ask(statusApi.status)];
-      return peer?.fastPath === 'active' && peer.pathMtu !== undefined && fastPath!.frames > 0;
+      return peer?.fastPath === 'active' && peer.pathMtu !== undefined && fastPath.frames > 0;
     };
     await until('the fast path between the hosts is active', WAIT_MS, async () => {
       await this.askOrThrow(2);

@@ -276,7 +276,7 @@ void tap.test('hosts have roles once the cluster has a worker, and only for loca
   const [peer] = view.peers();
   const status = view.status();
   const worker: Peer = { ...peer!, role: 'worker', allowedNetworks: ['db', 'web'] };
-  view.status = () => ({ ...status, cluster: { ...status.cluster!, role: 'admin' } });
+  view.status = () => ({ ...status, cluster: { ...status.cluster, role: 'admin' } });
   view.peers = () => [{ ...peer!, role: 'admin' }];
   t.same(roles(await get()), []);
   view.peers = () => [worker];
