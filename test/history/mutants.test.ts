@@ -29,6 +29,27 @@ const MUTANTS: readonly Mutant[] = [
     promise: 'connected',
     history: 'cluster 1 a b; create a red; run b red box1; wait 12; cut b; restart a; rm a red',
   },
+  {
+    fault: 'starts twins at the same address',
+    file: /rules\/twins\.ts$/,
+    change: ['names.indexOf(self) % 2 ** split', '0'],
+    promise: 'unique',
+    history: 'cluster 1 a b c d; cut c d; create a red; run a red box1; create c red; run c red box2',
+  },
+  {
+    fault: 'keeps no addresses on a standby',
+    file: /rules\/reserve\.ts$/,
+    change: ['wanted <= 0', 'true'],
+    promise: 'available',
+    history: 'cluster 1 a b c; create a red; run a red box1; wait 15; kill a; wait 15; run b red box2',
+  },
+  {
+    fault: 'ignores the mode deny',
+    file: /policy\/compile\.ts$/,
+    change: ["if (mode === 'off')", "if (mode !== 'labels')"],
+    promise: 'closed',
+    history: 'cluster 1 a; create a red policy=deny; run a red box1',
+  },
 ];
 
 function mutation({ file, change: [from, to] }: Mutant): Plugin {
