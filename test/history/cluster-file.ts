@@ -37,7 +37,7 @@ export class FileUser {
     const ask: Api['ask'] = async (spec, { parameters = {}, query, body } = {}) => {
       // The layer that serves these two routes is not simulated.
       if ((spec as RouteSpec) === statusApi.status)
-        return { cluster: await user.on(host, (daemon) => daemon.api(clusterApi.show)) } as never;
+        return { cluster: await user.on(host, (daemon) => daemon.api(clusterApi.show)), down: [] } as never;
       if ((spec as RouteSpec) === portsApi.check) return { closed: [], unknown: [] } as never;
 
       const isDryRun = spec.path.includes('/previews/') || (body as { dryRun?: boolean })?.dryRun === true;
