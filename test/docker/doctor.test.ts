@@ -186,7 +186,11 @@ dockerTest('Docker hands out what is another host’s, also while no daemon runs
   };
   t.strictSame(await found(...gateway, '--ip-range', theirs), [belongs]);
   await daemon.stop();
-  t.strictSame(await doctor(), [belongs], 'from the files alone');
+  // The files have only the ranges of this host.
+  const what = `Docker network "ov": it allocates from ${theirs}, but this host only has 10.42.`;
+  const offline = await doctor();
+  t.match(offline, [{ ...belongs, what }], 'from the files alone');
+  t.equal(offline.length, 1);
   await new Fix(fix, dockerTerminal(engine)).typeAll();
   t.strictSame(await doctor(), []);
 });

@@ -32,7 +32,7 @@ function argsOf(host: Host): string[] {
 const fingerprint = async (daemon: Daemon): Promise<string | undefined> =>
   (await daemon.json<Identity[]>('identities', 'ls')).find(({ known }) => known === 'self')?.fingerprint;
 
-/** What the host of `owner` has in both networks, as `daemon` sees it. */
+/** Docker's blocks on the host of `owner` in both networks, as `daemon` sees them. Free blocks may move. */
 async function rangesOf(daemon: Daemon, owner: Daemon): Promise<string[]> {
   const { host } = owner;
   // A host asks for addresses when somebody needs them.
@@ -43,7 +43,7 @@ async function rangesOf(daemon: Daemon, owner: Daemon): Promise<string[]> {
       NETWORKS.map((name) => daemon.json<NetworkRanges[]>('networks', 'ranges', name)),
     );
     found = all.map(([network]) =>
-      (network?.ranges ?? []).filter((range) => range.host === host.name).flatMap(({ cidrs }) => cidrs),
+      (network?.ranges ?? []).filter((range) => range.host === host.name).flatMap(({ docker }) => docker),
     );
     return found.every((cidrs) => cidrs.length > 0);
   });

@@ -10,7 +10,7 @@ const causesWith = (host: string): Record<string, readonly [why: string, fix: st
   'no common version': [
     'the two hosts have no version of the tunnel protocol in common',
     // Until 0.10.0: a host of 0.8.0 can be limited to a version that this host does not have.
-    `Upgrade the older one. If ${host} has the setting "wire-version", remove it and restart overlayd there.`,
+    `Upgrade the older one. If "wire-version" is set on ${host}, remove it and restart overlayd there.`,
   ],
   'no cluster key': [
     'this host holds no cluster key',

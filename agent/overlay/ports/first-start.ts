@@ -48,7 +48,7 @@ export async function checkFirstStart(stateDir: string, log: Log, kernel: Kernel
   if (denials.length > 0) {
     const message = `a start would open mesh ports, because these firewall rules name the host's side of them:\n    ${denials.join('\n    ')}`;
     throw new OverlaydError('OVL_HOST_PORT_RULES', message, {
-      hint: `In these rules and their exceptions, replace "--dport PORT" with "-m conntrack --ctorigdstport PORT", and leave out the address ${MESH_IPS[4]} or ${MESH_IPS[6]}. Then start overlayd again.`,
+      hint: `Rewrite these rules and their exceptions: replace each rule's --dport PORT with "-m conntrack --ctorigdstport PORT", and leave out the address ${MESH_IPS[4]} or ${MESH_IPS[6]}. Then start overlayd again.`,
     });
   }
 

@@ -11,7 +11,8 @@ const fileSchema = z.object({ guests: z.array(guestSchema) });
 
 export function moveMachines(files: MigratedFiles): void {
   const file = files.read(FILE, fileSchema);
-  if (file === undefined) return files.setAside(FILE, 'add its backends again with "overlayd services join"');
+  if (file === undefined)
+    return files.setAside(FILE, 'add its backends again with "overlayd services join NAME ADDRESS"');
 
   const endpoints = files.rows('endpoint');
   files.appendRows(file.guests.map(lineOf).filter(([, id]) => !endpoints.has(id)));
