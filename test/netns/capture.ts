@@ -75,6 +75,16 @@ export class Capture {
     return frames;
   }
 
+  /** The first frames so far, with their times and bytes. Empty if there are none. */
+  async firstFrames(): Promise<string> {
+    if (this.count() === 0) return '';
+    const done = await run(
+      ['tcpdump', '-Z', 'root', '-nex', '-c', `${DUMPED_MAX}`, '-r', this.#file],
+      60_000,
+    );
+    return done.stdout + done.stderr;
+  }
+
   /** The UDP payloads so far, as hex. */
   async payloads(): Promise<string[]> {
     await this.#process.stop('SIGINT');

@@ -55,7 +55,7 @@ netnsTest('traffic stays on the VPN that the hosts joined through', VPN_PROGRAMS
   const continues = async (when: string): Promise<void> => {
     await areOnVpn();
     t.same(await connections.stalled(), [], `${when}: the traffic continues`);
-    t.equal(eth0.count(), 0, `${when}: no VXLAN was sent through eth0`);
+    t.equal(await eth0.firstFrames(), '', `${when}: no VXLAN was sent through eth0`);
   };
   await untilAllCached(second, connections);
 
