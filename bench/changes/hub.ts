@@ -84,6 +84,8 @@ export class Hub {
       saved: undefined,
       save: () => {},
       keys: { give: () => encodeClusterKeys(this.keys.slice(0, 1)), take: () => {} },
+      // The daemon has no network that could clash with the cluster's.
+      networks: { survey: () => [], check: () => undefined, yieldTo: () => {} },
       onEvent: () => {},
       onWake: () => {},
     });
