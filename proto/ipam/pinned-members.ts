@@ -3,12 +3,13 @@
  * this host has pinned, or those of the operator's list.
  *
  * A host pins only the keys that it has seen, so two hosts may know different members. A census needs equal
- * members on all hosts (census.ts), so it frees no block of a host that any member knows. Two copies keep a
- * key from being lost to all members:
+ * members on all hosts (census.ts), so it frees no block of a host that any member knows. Three copies keep
+ * a key from being lost to all members:
  *
  * - The range file has the members, because the file of pins is written later, and may be damaged.
  * - Hosts announce the keys of absent members, because the hosts that have seen one may all be replaced
  *   (agent/cluster/identity/absent-hosts.ts).
+ * - A revocation pins its signer, because the revoked host may be the only one that a newcomer has seen.
  */
 import type { Identities } from '../state/trust/identities.ts';
 

@@ -1,7 +1,7 @@
 /** Address pools of the previous release are upgraded one by one, under the faults of sim/range-faults.ts. */
 import tap from 'tap';
 import { ROLES } from '../../proto/ipam/allocation.ts';
-import { STEPS, faultOrWork, pick, seeded } from '../sim/range-faults.ts';
+import { STEPS, faultOrWork, pick, recorded, seeded } from '../sim/range-faults.ts';
 import { IS_SOAK } from '../soak.ts';
 import { buildProblem, buildRelease } from './build.ts';
 import { LEASE_MS, upgradedFleetClass } from './released-pool.ts';
@@ -41,8 +41,15 @@ else {
     play: upgradeAll,
   });
   // Until 0.10.0: the previous release has leases. Later versions need only the samples of such files.
-  seeded('a host with an expired lease takes no address from its new owner', RUNS, ['took-over', 'lost'], {
+  const leased = {
     fleet,
-    play: (each) => upgradeAll(Object.assign(each, { usesLeases: true })),
-  });
+    play: (each: UpgradedFleet) => upgradeAll(Object.assign(each, { usesLeases: true })),
+  };
+  seeded(
+    'a host with an expired lease takes no address from its new owner',
+    RUNS,
+    ['took-over', 'lost'],
+    leased,
+  );
+  recorded(leased, [['a host that was changing its backup hosts waits for all members', 1_210_106_358]]);
 }

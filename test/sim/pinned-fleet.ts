@@ -15,8 +15,11 @@ import type { Held } from './range-cluster.ts';
 interface Trust {
   identities: Identities;
   savedPins: readonly Pin[];
-  /** By revoked key: the name, and whether the pin is forgotten too. */
-  readonly revoked: Map<string, { readonly name: string; readonly isForgotten: boolean }>;
+  /** By revoked key: the name, whether the pin is forgotten too, and the signer. */
+  readonly revoked: Map<
+    string,
+    { readonly name: string; readonly isForgotten: boolean; readonly by: RangeHost }
+  >;
   keys: ReadonlyMap<string, string>;
 }
 
@@ -24,6 +27,7 @@ export class PinnedFleet extends Fleet {
   /** Tests turn these off to show that they are needed. */
   announcesAbsentHosts = true;
   recallsRangeFile = true;
+  recallsSigners = true;
   readonly #trust = new Map<string, Trust>();
 
   /** Starts a host with a new key. The first one creates the pool. */
@@ -66,7 +70,7 @@ export class PinnedFleet extends Fleet {
   remove({ name, key }: Pick<RangeHost, 'name' | 'key'>, by: RangeHost, isForgotten = false): void {
     this.note(`${isForgotten ? 'forget' : 'remove'} ${name} ${key.slice(0, 8)} by ${by.name}`);
     this.removed.add(key);
-    this.#trustOf(by).revoked.set(key, { name, isForgotten });
+    this.#trustOf(by).revoked.set(key, { name, isForgotten, by });
     this.#update(by);
   }
 
@@ -105,7 +109,7 @@ export class PinnedFleet extends Fleet {
     for (const host of this.hosts) {
       const { identities, revoked } = this.#trustOf(host);
       for (const key of this.removed)
-        revoked.set(key, { name: identities.nameOf(key) ?? '', isForgotten: true });
+        revoked.set(key, { name: identities.nameOf(key) ?? '', isForgotten: true, by: host });
       this.#update(host);
     }
   }
@@ -125,7 +129,8 @@ export class PinnedFleet extends Fleet {
   #update(host: RangeHost): void {
     const trust = this.#trustOf(host);
     const { identities, revoked } = trust;
-    for (const [key, { isForgotten }] of revoked) {
+    for (const [key, { isForgotten, by }] of revoked) {
+      if (this.recallsSigners) identities.recall(by.name, by.key);
       if (!identities.isRevokedKey(key)) identities.setRevoked(key, true);
       if (isForgotten) identities.forget(identities.nameOf(key) ?? '', key);
     }

@@ -8,7 +8,7 @@ import { testSeed } from '../seed.ts';
 import { IS_SOAK } from '../soak.ts';
 import { PinnedFleet } from './pinned-fleet.ts';
 import type { RangeHost } from './range-cluster.ts';
-import { HOSTS_MAX, STEPS, faultOrWork, loseFile, pick, seeded } from './range-faults.ts';
+import { HOSTS_MAX, STEPS, faultOrWork, loseFile, pick, playHistory, seeded } from './range-faults.ts';
 
 t.setTimeout(1_800_000);
 const RUNS = IS_SOAK ? 5_000 : 150;
@@ -70,6 +70,13 @@ function play(fleet: PinnedFleet): void {
 }
 
 seeded('no address has two owners, and none is lost', RUNS, ['freed'], { fleet: PinnedFleet, play });
+
+void t.test('a new host that has seen only a removed host does not free the subnet', async (test) => {
+  const playWith = (settings: Partial<PinnedFleet>): unknown =>
+    playHistory(467_711_744, { fleet: PinnedFleet, play: (fleet) => play(Object.assign(fleet, settings)) });
+  test.doesNotThrow(() => playWith({}));
+  test.throws(() => playWith({ recallsSigners: false }), /both own/, 'the pin of the signer is needed');
+});
 
 /** Hosts a and b with a container each. */
 function pair(settings: Partial<PinnedFleet>): [PinnedFleet, RangeHost, RangeHost] {

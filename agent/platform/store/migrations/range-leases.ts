@@ -46,14 +46,17 @@ export function withoutLeases(holding: Holding): Holding {
   if (!hasLease) return rest;
 
   // The lease of a pool's first host did not expire while that host had only one backup host.
-  const hadExpiry = !estate.isRoot || estate.guardians.length > 1 || !isSettled;
+  const hadExpiry = !estate.isRoot || estate.guardians.length > 1;
+  const backupHosts = hadExpiry ? estate.guardians.map((guardian) => guardian.life) : [];
   return {
     ...rest,
     isEndless: true,
     isSettled: true,
     retained: [],
     lease: undefined,
-    unconfirmedBy: hadExpiry ? estate.guardians.map((guardian) => guardian.life) : [],
+    // During a change of backup hosts, the file does not name all that may take over. No other host has this
+    // host's own incarnation, so it then waits for the records of all members.
+    unconfirmedBy: isSettled ? backupHosts : [life],
     estate: { ...rest.estate, guardians: [] },
   };
 }

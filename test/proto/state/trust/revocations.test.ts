@@ -52,6 +52,13 @@ const wordsOf = (state: State): string[] =>
     .map(({ action, name, byName, stamp }) => `${action} ${name} by ${byName} at ${stamp}`)
     .sort();
 
+void t.test('a host pins the signer of a revocation, although it has never seen that host', async (test) => {
+  const { identities, revocations } = new Cluster(testSeed()).start('new', []);
+  const content = { action: 'revoke', keyHex: keyHexOf('b'), name: 'b', stamp: 1, addr: ADDR } as const;
+  revocations.trust([signRevocation(content, 'a', fakeSigner('a'))]);
+  test.equal(identities.keyOf('a'), keyHexOf('a'));
+});
+
 void t.test('a revocation is accepted only exactly as signed', async (test) => {
   for (const addr of [ADDR, { ip: '2001:db8::7', port: 1 }, undefined]) {
     const content = {
