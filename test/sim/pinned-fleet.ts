@@ -29,6 +29,8 @@ export class PinnedFleet extends Fleet {
   recallsRangeFile = true;
   recallsSigners = true;
   readonly #trust = new Map<string, Trust>();
+  /** By the name of a removed host: the keys that its remover knew. */
+  readonly #knownAtRemoval = new Map<string, ReadonlySet<string>>();
 
   /** Starts a host with a new key. The first one creates the pool. */
   install(name: string): RangeHost {
@@ -70,13 +72,39 @@ export class PinnedFleet extends Fleet {
   remove({ name, key }: Pick<RangeHost, 'name' | 'key'>, by: RangeHost, isForgotten = false): void {
     this.note(`${isForgotten ? 'forget' : 'remove'} ${name} ${key.slice(0, 8)} by ${by.name}`);
     this.removed.add(key);
+    if (!isForgotten) this.#knownAtRemoval.set(name, new Set(this.keysOn(by).values()));
     this.#trustOf(by).revoked.set(key, { name, isForgotten, by });
     this.#update(by);
+  }
+
+  /**
+   * A removed host that still runs can give its blocks to a newcomer that the members do not know. That is an
+   * exception to the promises, which allows overlaps until all hosts have met.
+   */
+  override check(): void {
+    const isMisled = ({ key, disk }: RangeHost): boolean =>
+      disk?.saved.allocation.accepted.some(
+        ({ donor }) => this.#knownAtRemoval.get(donor)?.has(key) === false,
+      ) === true;
+    if (this.members.some(isMisled)) this.events.set('misled', 1);
+    super.check();
+  }
+
+  protected override mustDiffer(a: RangeHost, b: RangeHost): boolean {
+    return !this.events.has('misled') && super.mustDiffer(a, b);
+  }
+
+  override checkDisks(): void {
+    if (!this.isStale || !this.events.has('misled')) super.checkDisks();
   }
 
   /** The keys that a host takes for those of members, by name. */
   keysOn(host: RangeHost): ReadonlyMap<string, string> {
     return this.#trustOf(host).keys;
+  }
+
+  knowsRemoval(host: RangeHost, key: string): boolean {
+    return this.#trustOf(host).revoked.has(key);
   }
 
   savePins(host: RangeHost): void {

@@ -15,14 +15,12 @@ const RUNS = IS_SOAK ? 5_000 : 150;
 const MONTH_MS = 30 * 86_400_000;
 
 /**
- * Whether `by` knows every member that the other host knows. Otherwise the removal would lose a change that
- * `by` has never received, which is an exception to the promises.
+ * Whether `by` knows each host that the other host knows, or its removal. Otherwise the removal would lose a
+ * change that `by` has never received, which is an exception to the promises.
  */
 function knowsAsMuch(fleet: PinnedFleet, by: RangeHost, host: RangeHost): boolean {
   const known = new Set(fleet.keysOn(by).values());
-  return [...fleet.keysOn(host).values()].every(
-    (key) => known.has(key) || !fleet.members.some((each) => each.key === key),
-  );
+  return [...fleet.keysOn(host).values()].every((key) => known.has(key) || fleet.knowsRemoval(by, key));
 }
 
 function changeHosts(fleet: PinnedFleet, name: string, formerKeys: RangeHost[]): void {

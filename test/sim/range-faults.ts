@@ -99,7 +99,8 @@ export function playHistory<F extends Fleet>(
   try {
     play(fleet);
     expectRecovery(fleet);
-    if (fleet.events.has('yielded')) throw new Error('a member gave up a block that another one owned');
+    if (fleet.events.has('yielded') && !fleet.events.has('misled'))
+      throw new Error('a member gave up a block that another one owned');
   } catch (cause) {
     throw new Error(`seed ${seed}: ${(cause as Error).message}`, { cause });
   }
