@@ -75,9 +75,8 @@ export class Capture {
     return frames;
   }
 
-  /** The first frames so far, with their times and bytes. Empty if there are none. */
+  /** The first frames so far, with their times and bytes. */
   async firstFrames(): Promise<string> {
-    if (this.count() === 0) return '';
     const done = await run(
       ['tcpdump', '-Z', 'root', '-nex', '-c', `${DUMPED_MAX}`, '-r', this.#file],
       60_000,

@@ -55,7 +55,8 @@ netnsTest('traffic stays on the VPN that the hosts joined through', VPN_PROGRAMS
   const continues = async (when: string): Promise<void> => {
     await areOnVpn();
     t.same(await connections.stalled(), [], `${when}: the traffic continues`);
-    t.equal(await eth0.firstFrames(), '', `${when}: no VXLAN was sent through eth0`);
+    if (!t.equal(eth0.count(), 0, `${when}: no VXLAN was sent through eth0`))
+      t.comment(await eth0.firstFrames());
   };
   await untilAllCached(second, connections);
 
