@@ -7,6 +7,7 @@ import { OPTIONS } from '../platform/config/options.ts';
 import { REMOVED_SETTINGS } from '../platform/config/removed.ts';
 import { verb } from '../platform/cli/client-command.ts';
 import type { CliContext } from '../platform/cli/context.ts';
+import { unencryptedOption } from '../platform/cli/unencrypted.ts';
 
 const SPEC_HELP = `
 SPEC = name=NAME,vni=N[,subnet=CIDR]...[,gateway=IP]...
@@ -37,20 +38,29 @@ export function runCommand(context: CliContext): Command {
     keyOfAttribute.set(option.attributeName(), key);
     run.addOption(option);
   }
+  run.addOption(unencryptedOption('with init or kubernetes: the same as "encrypted: false"'));
   // The configuration refuses these flags with their steps, where Commander would only call them unknown.
   for (const key of REMOVED_SETTINGS.keys()) {
     const option = new Option(`--${key} [VALUE]`).hideHelp();
     keyOfAttribute.set(option.attributeName(), key);
     run.addOption(option);
   }
-  return run.addHelpText('after', SPEC_HELP).action(async ({ config, ...values }: RunOptions) => {
-    const flags: FlagValues = Object.fromEntries(
-      Object.entries(values).map(([attribute, value]) => [keyOfAttribute.get(attribute) ?? attribute, value]),
-    );
-    // The daemon is imported on demand, because client commands need neither FFI nor the data path.
-    const { serve } = await import('./serve.ts');
-    context.exitCode = await serve({ flags, environment: context.environment, configFile: config }, context);
-  });
+  return run
+    .addHelpText('after', SPEC_HELP)
+    .action(async ({ config, unencrypted: _, ...values }: RunOptions) => {
+      const flags: FlagValues = Object.fromEntries(
+        Object.entries(values).map(([attribute, value]) => [
+          keyOfAttribute.get(attribute) ?? attribute,
+          value,
+        ]),
+      );
+      // The daemon is imported on demand, because client commands need neither FFI nor the data path.
+      const { serve } = await import('./serve.ts');
+      context.exitCode = await serve(
+        { flags, environment: context.environment, configFile: config },
+        context,
+      );
+    });
 }
 
 type RunOptions = { readonly config?: string } & FlagValues;

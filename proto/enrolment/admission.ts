@@ -18,7 +18,10 @@ import type { Host } from './interface.ts';
 
 export const ADMISSION_FLAG = {
   founder: 1,
-  /** On the founder's admission: new networks are encrypted by default. */
+  /**
+   * Until 0.10.0: on the founder's admission, this makes a host of 0.8.0 encrypt new networks. The bit must
+   * stay reserved afterwards.
+   */
   encrypted: 2,
   /**
    * The host was a member already. It is admitted again because its inviter is being revoked or demoted, or
@@ -29,6 +32,10 @@ export const ADMISSION_FLAG = {
   ephemeral: 8,
   /** The admission has a grant. */
   worker: 16,
+  /** On the founder's admission: new networks are not encrypted by default. */
+  unencrypted: 32,
+  /** On the founder's admission: the networks of the hosts' configurations are encrypted by default. */
+  encryptsConfigured: 64,
 } as const;
 
 export interface AdmissionContent extends Host {

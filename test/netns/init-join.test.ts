@@ -76,10 +76,7 @@ netnsTest('init, join and invite make a closed and encrypted cluster', ['ping', 
   let c = await startAlone(daemons, hc, [...argsOf(2), '--config', yaml]);
   const stranger = await startAlone(daemons, hd, [], { join: [ha] });
   await Promise.all([a, b, c].map((daemon) => allKnown(daemon, 3)));
-  t.match(
-    (await c.client('status')).stdout,
-    `cluster    ${id}, closed, 3 hosts, new networks are encrypted\n`,
-  );
+  t.match((await c.client('status')).stdout, `cluster    ${id}, closed, 3 hosts\n`);
 
   const subnet = ['10.60.0.0/16'];
   const blue = await apiOf(a).ask(networksApi.create, { body: { name: 'blue', subnets: subnet } });

@@ -26,7 +26,7 @@ const requestSchema = z.strictObject({
     .array(z.strictObject({ name: z.string(), fingerprint: z.string() }))
     .describe('The hosts that the operator has confirmed'),
   without: z.array(z.string()).optional().describe('The hosts to exclude'),
-  encrypted: z.boolean().optional().describe('Encrypt new networks by default'),
+  encrypted: z.boolean().optional().describe('Encrypt new networks, unless this is false'),
 });
 export type AdoptionRequest = z.infer<typeof requestSchema>;
 

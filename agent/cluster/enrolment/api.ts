@@ -122,7 +122,7 @@ export function clusterRoutes(
 ): Route[] {
   return [
     route(clusterApi.show, () => cluster.info()),
-    route(clusterApi.init, ({ body }) => cluster.init(body.encrypted ?? false, body.advertiseAddr)),
+    route(clusterApi.init, ({ body }) => cluster.init(body.encrypted ?? true, body.advertiseAddr)),
     route(clusterApi.join, ({ body }) => cluster.join(body.token, body.advertiseAddr)),
     route(clusterApi.forget, async ({ query: { force } }) => {
       if (force !== 'true') cluster.checkForget();

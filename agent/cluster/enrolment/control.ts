@@ -104,10 +104,10 @@ export class ClusterControl implements ClusterCommands {
     return ['member', 'adopting'].includes(this.#parts.node.phase);
   }
 
-  /** Only encrypted traffic reaches a host behind a router. */
+  /** An open cluster has no keys to encrypt with. */
   get isEncryptedByDefault(): boolean {
-    const { node } = this.#parts;
-    return node.cluster?.isEncryptedByDefault === true || node.hostsBehindRouters().length > 0;
+    const { node, keys } = this.#parts;
+    return node.cluster?.isEncryptedByDefault ?? keys.encryption.mode === 'required';
   }
 
   /** The member whose copied state this host has set aside, until it has or tries a cluster of its own. */
@@ -139,8 +139,8 @@ export class ClusterControl implements ClusterCommands {
         ...(node.isEphemeral && { ephemeral: true }),
         ...(node.hasRoles && this.isMember && roleOf(node.members().get(this.#parts.self)?.grant?.networks)),
         ...(workerName !== undefined && { workerName }),
-        encryptedByDefault: this.isEncryptedByDefault,
       }),
+      ...((cluster !== undefined || !keys.isClosed) && { encryptedByDefault: this.isEncryptedByDefault }),
       ...(joining !== undefined && { joining: describeJoin(joining, self) }),
       ...(copiedFrom !== undefined && { copiedFrom }),
       ...(this.#joinedThrough !== undefined && { joinedThrough: this.#joinedThrough }),

@@ -62,7 +62,7 @@ export const clusterSchema = z.object({
     .boolean()
     .optional()
     .describe(
-      'New networks are encrypted unless they opt out: after "init --encrypted", or while a member is behind a router',
+      'New networks are encrypted unless they opt out. Absent while this host waits for its admission',
     ),
   joining: z
     .object({

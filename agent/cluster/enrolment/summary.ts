@@ -21,7 +21,7 @@ export function clusterText({
     const { what, cure } = renamedWorker(workerName);
     return `${id}, closed, not admitted: ${what}. ${cure}`;
   }
-  const networks = encryptedByDefault === true ? ', new networks are encrypted' : '';
+  const networks = encryptedByDefault === false ? ', new networks are not encrypted' : '';
   const worker = role === 'worker' ? `, this host is ${roleText({ role, allowedNetworks })}` : '';
   return `${id}, closed, ${members} ${members === 1 ? 'host' : 'hosts'}${networks}${ephemeral === true ? ', this host is ephemeral' : ''}${worker}`;
 }

@@ -60,7 +60,7 @@ function optionText(option: OptionRow): string {
 function valueLines({ key, kind, example, default: fallback }: OptionRow): string[] {
   if (key === 'networks') return listLines(key, Object.keys(networkSchema.shape), NETWORK);
   if (key === 'static-peers') return listLines(key, Object.keys(staticPeerSchema.shape), STATIC_PEER);
-  return [`#${key}: ${example ?? (kind === 'switch' ? 'false' : (fallback ?? ''))}`];
+  return [`#${key}: ${example ?? fallback ?? (kind === 'switch' ? 'false' : '')}`];
 }
 
 /** Formats a list item that is a mapping, with one key per line. */

@@ -117,7 +117,7 @@ function fastPathPortOf(
 
 /** Returns the token among the values of `join`. Throws OverlaydError if it conflicts with other options. */
 function tokenOf(raw: RawConfig, locate: (key: keyof RawConfig) => string): string | undefined {
-  const { init: isInit = false, encrypted: isEncryptedByDefault = false } = raw;
+  const { init: isInit = false } = raw;
   const tokens = [...new Set(raw.join?.filter(isTokenText))];
   for (const token of tokens) readToken(token, locate('join'));
   if (tokens.length > 1)
@@ -129,7 +129,7 @@ function tokenOf(raw: RawConfig, locate: (key: keyof RawConfig) => string): stri
     const message = 'init creates a cluster, but join has a token for an existing one';
     throw configError([{ where: locate('init'), message }], 'Use init on the first host only.');
   }
-  if (isEncryptedByDefault && !isInit && raw.kubernetes !== true) {
+  if (raw.encrypted !== undefined && !isInit && raw.kubernetes !== true) {
     const hint = 'Set it together with init on the first host. The other hosts learn it from the cluster.';
     throw configError([{ where: locate('encrypted'), message: 'encrypted is an option of init' }], hint);
   }

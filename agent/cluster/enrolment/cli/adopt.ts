@@ -21,7 +21,7 @@ export interface AdoptOptions extends ClientOptions {
   readonly adopt?: true;
   readonly without?: readonly string[];
   readonly yes?: true;
-  readonly encrypted?: true;
+  readonly encrypted?: boolean;
 }
 
 /** Hosts wait for each other for 60 s, and accept the old gossip for 10 s more. */

@@ -1,11 +1,12 @@
 /** `overlayd init`: creates a closed cluster, and prints the command that adds the next host. */
 import type { Command } from 'commander';
+import { OverlaydError } from '../../../platform/base/errors.ts';
 import { clientVerb } from '../../../platform/cli/client-command.ts';
 import type { CliContext } from '../../../platform/cli/context.ts';
 import { printJson } from '../../../platform/cli/output.ts';
-import { ipKind, parseHostPort } from '../../../platform/config/address.ts';
+import { unencryptedOption } from '../../../platform/cli/unencrypted.ts';
 import { clusterApi } from '../api.ts';
-import type { ClusterChange, NewInvitation } from '../schemas.ts';
+import type { ClusterChange, ClusterInfo, NewInvitation } from '../schemas.ts';
 import { addAdoptOptions, adopt } from './adopt.ts';
 import type { AdoptOptions } from './adopt.ts';
 import {
@@ -29,11 +30,12 @@ interface InitResult extends ClusterChange {
 export function initCommand(context: CliContext): Command {
   const command = clientVerb('init', 'create a closed cluster, start the service, and print a join token', [
     'overlayd init',
-    'overlayd init --encrypted',
-    'overlayd init --encrypted --advertise-addr 203.0.113.1    on a cloud machine with this public address',
+    'overlayd init --unencrypted    on a trusted LAN, for the speed of the kernel',
+    'overlayd init --advertise-addr 203.0.113.1    on a cloud machine with this public address',
     'overlayd init --adopt    close the running cluster of this host',
   ])
-    .option('--encrypted', 'encrypt new networks by default')
+    .option('--encrypted', 'encrypt new networks, which is the default')
+    .addOption(unencryptedOption('encrypt only the networks that ask for it'))
     .addOption(advertiseOption().conflicts('adopt'))
     .addOption(stateDirOption())
     .action((options: InitOptions) => (options.adopt ? adopt : init)(context, options));
@@ -41,7 +43,7 @@ export function initCommand(context: CliContext): Command {
 }
 
 async function init(context: CliContext, options: InitOptions): Promise<void> {
-  const encrypted = options.encrypted === true;
+  const encrypted = options.encrypted ?? true;
   let isRequested = false;
   const prepare = requestUnlessMember({ type: 'init', encrypted }, () => {
     isRequested = true;
@@ -50,6 +52,7 @@ async function init(context: CliContext, options: InitOptions): Promise<void> {
     const { cluster, wasMember } = await client.ask(clusterApi.init, {
       body: { encrypted, advertiseAddr: options.advertiseAddr },
     });
+    checkEncryption(cluster, options.encrypted);
     const invitation = await client.ask(clusterApi.invite, { body: {} });
     return { cluster, wasMember: wasMember && !isRequested, invitation };
   });
@@ -62,18 +65,14 @@ async function init(context: CliContext, options: InitOptions): Promise<void> {
     const what = result.wasMember ? 'This host is already a member of cluster' : 'Created cluster';
     context.out(`${what} ${result.cluster.id}. ${joinInstructions(result.invitation)}`);
   }
-  const note = encryptionNote(result, encrypted);
-  if (note !== undefined) context.err(`warning: ${note}\n`);
   printFindings(context, await firewallFindings(options));
 }
 
-function encryptionNote({ cluster, invitation }: InitResult, isAsked: boolean): string | undefined {
-  if (cluster.encryptedByDefault === true) return undefined;
-  const fix = 'Create networks with --opt encrypted, or run "overlayd networks update NAME --encrypted"';
-  if (isAsked) return `--encrypted has no effect on an existing cluster. ${fix}.`;
-  const isPublic = invitation.addresses.some(
-    (addr) => ipKind(parseHostPort(addr, 1)?.host ?? '') === 'unicast',
-  );
-  if (!isPublic) return undefined;
-  return `this host has a public address, and traffic between containers is not encrypted by default until a host behind a router joins. ${fix}, or start over with "overlayd leave --forget" and "overlayd init --encrypted".`;
+/** Throws OverlaydError if a flag contradicts the cluster that this host belongs to already. */
+function checkEncryption({ id, encryptedByDefault }: ClusterInfo, isWanted: boolean | undefined): void {
+  if (isWanted === undefined || isWanted === encryptedByDefault) return;
+  const message = `this host is already a member of cluster ${id}, whose new networks are ${isWanted ? 'not ' : ''}encrypted`;
+  throw new OverlaydError('OVL_OTHER_CLUSTER', message, {
+    hint: `That default cannot change. Choose for each network: "overlayd networks create NAME --opt encrypted=${isWanted}".`,
+  });
 }

@@ -36,7 +36,7 @@ const POLL_MS = 250;
 /** Enough for a token in a page of other text. Guards against a device or a large file on stdin. */
 const STDIN_MAX_CHARS = 65_536;
 
-const BEHIND_ROUTER = `This host is behind a router, so only encrypted networks lead to it. New networks are encrypted by default.
+const BEHIND_ROUTER = `This host is behind a router, so only encrypted networks lead to it.
 On a cloud machine with its own public address, open overlayd's ports in its firewall and security group instead.
 `;
 

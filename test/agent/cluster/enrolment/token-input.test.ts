@@ -189,7 +189,7 @@ void tap.test('the doctor names hosts that dropped out, and revocations in dispu
     phase: 'excluded' as const,
     isEphemeral: false,
     members: () => new Map(),
-    cluster: { id: '0'.repeat(32), founder: host, isEncryptedByDefault: false },
+    cluster: { id: '0'.repeat(32), founder: host, isEncryptedByDefault: false, encryptsConfigured: false },
     droppedHosts: () => [{ ...host, invitedBy: { name: 'c', keyHex: '' } }],
     disputes: () => [{ host: 'e', revocations, refusal: undefined }],
   };

@@ -47,7 +47,7 @@ void tap.test('defaults', async (t) => {
       podSubnets: undefined,
       kubernetesAccount: '/var/run/secrets/kubernetes.io/serviceaccount',
       installsCni: true,
-      isEncryptedByDefault: false,
+      isEncryptedByDefault: true,
       gossipRekeyMs: 43_200_000,
       ephemeralTimeoutMs: 600_000,
       rekeyMs: 43_200_000,
