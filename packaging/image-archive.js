@@ -30,7 +30,8 @@ const LABELS = Object.fromEntries(
   }).flatMap(([key, value]) => (value ? [[`org.opencontainers.image.${key}`, value]] : [])),
 );
 const CONFIG = {
-  Env: ['PATH=/usr/local/bin:/usr/sbin:/usr/bin'],
+  // The variable also reaches the probes and the commands that an operator runs in the container.
+  Env: ['PATH=/usr/local/bin:/usr/sbin:/usr/bin', 'NODE_OPTIONS=--disable-sigusr1'],
   Entrypoint: ['overlayd'],
   Cmd: ['run'],
   StopSignal: 'SIGTERM',

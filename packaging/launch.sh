@@ -9,13 +9,15 @@ pass() {
   [ -n "$!" ] || exit 0
   kill -s "$1" $! && kill -s CONT $!
 } 2>/dev/null
-for signal in TERM HUP ABRT QUIT USR1; do
+for signal in TERM HUP ABRT QUIT; do
   # shellcheck disable=SC2064
   trap "pass $signal" "$signal"
 done
 # SIGINT is the unit's RestartKillSignal. The daemon responds when only its packet thread is left.
 trap 'pass USR2' INT
 trap 'exit 0' USR2
+# Operators send SIGUSR1 to dockerd for a stack dump. It has no meaning here, and must not end the unit.
+trap '' USR1
 
 (
   export LAUNCHER_PID=$$ LISTEN_PID=$BASHPID WATCHDOG_PID=$BASHPID

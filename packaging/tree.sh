@@ -38,12 +38,14 @@ else
   node "$here/copy-program.js" "$program" "$arch"
 fi
 
+# Without the flag, SIGUSR1 would open the debugger of Node.js to every local user.
 launcher() { # NAME SCRIPT
   cat >"$program/$1" <<END
 #!/bin/sh
+trap '' USR1
 program=\$(dirname "\$(readlink -f "\$0")")
 [ -x "$node" ] || { echo "overlayd: Node.js is missing: $node" >&2; exit 1; }
-exec "$node" "\$program/build/agent/$2" "\$@"
+exec "$node" --disable-sigusr1 "\$program/build/agent/$2" "\$@"
 END
   chmod 755 "$program/$1"
 }

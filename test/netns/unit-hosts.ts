@@ -20,7 +20,7 @@ export const SOCKET = '/run/overlayd/overlayd.sock';
 export const SILENCE_MAX_MS = 700;
 
 /** For `pgrep -f`. It does not match the launcher. */
-export const DAEMON_PATTERN = '^[^ ]*node [^ ]*main.js run ';
+export const DAEMON_PATTERN = '^[^ ]*node (--disable-sigusr1 )?[^ ]*main.js run ';
 
 export const LOGGED = {
   frozen: 'forwarding until the next daemon takes over',
