@@ -8,7 +8,8 @@ import { listed } from '../platform/base/findings/limits.ts';
 import { EXIT } from '../platform/cli/context.ts';
 import { printable } from '../platform/cli/output.ts';
 import { gatewayObstacle } from '../overlay/networks/host-gateway.ts';
-import { NETWORK_OPTIONS, optionOf } from '../overlay/networks/options.ts';
+import { loweredMtuWarnings } from '../overlay/networks/network-mtu.ts';
+import { NETWORK_OPTIONS } from '../overlay/networks/options.ts';
 import type { NetworkUpdate } from '../overlay/networks/options.ts';
 import { portsApi } from '../overlay/ports/api.ts';
 import { keyOfPort } from '../overlay/ports/mesh-ports.ts';
@@ -26,6 +27,7 @@ import type { ServicePort } from './model.ts';
 import { asPreview } from './plan.ts';
 import type { Plan, PlannedTransition } from './plan.ts';
 import { refusing } from './refusal.ts';
+import { checkRoutes } from './routes.ts';
 import { lacksOutboundBridge, rulesUnderFormerMode } from './rule-bridge.ts';
 import { pausesRouting, policiesOf, portBatches } from './steps.ts';
 
@@ -101,7 +103,9 @@ class Checker {
       await at('options', () => this.#checkOptions(transition));
       await at('encrypted', () => this.#checkEncryption(transition));
       await at('rules', () => this.#checkRules(transition));
+      this.warnings.push(...loweredMtuWarnings(wanted?.settings.mtu, transition.before.settings));
     }
+    await at('encrypted', () => checkRoutes(transition, this.#plan));
     await at(NETWORK_OPTIONS.egressVia.name, () => checkEgressChange(transition));
     await at('publish', () => checkGateway(transition));
     await this.#checkPorts(transition);
@@ -131,33 +135,7 @@ class Checker {
       });
     }
 
-    // The daemon refuses to cut the routes to networks that stay unencrypted.
-    const routed = pausesRouting(transition) && this.#keepsUnencryptedRoutes();
-    const body = { encrypted: true, routed } as const;
-    const { mtu } = await this.#api.ask(definitionsApi.previewUpdate, { parameters: { name }, body });
-
-    const wantedMtu = wanted?.settings.mtu ?? mtu;
-    if (wantedMtu === mtu) return;
-    throw new OverlaydError(
-      'OVL_ENCRYPTION_OBSTACLE',
-      `encryption lowers the MTU of network "${network}" to ${mtu}`,
-      {
-        hint: 'Remove the key "mtu".',
-      },
-    );
-  }
-
-  /** Whether a network that is routed now will be routed and unencrypted afterwards. */
-  #keepsUnencryptedRoutes(): boolean {
-    const { cluster, removals, transitions } = this.#plan;
-
-    return cluster.networks.some((network) => {
-      const { settings } = network;
-      const change = transitions.find((each) => each.network === settings.name)?.change;
-      const isLeft =
-        removals.includes(network) || change?.encrypts === true || change?.options.routed === false;
-      return !isLeft && !settings.encrypted && optionOf(settings, 'routed');
-    });
+    await this.#api.ask(definitionsApi.previewUpdate, { parameters: { name }, body: { encrypted: true } });
   }
 
   async #checkRules(transition: PlannedTransition): Promise<void> {

@@ -6,6 +6,7 @@
  */
 import { POLICY_LABELS } from '../../proto/policy/rules.ts';
 import type { RuleEntry } from '../../proto/policy/stored-rules.ts';
+import { matchesMtu } from '../overlay/networks/network-mtu.ts';
 import { NETWORK_OPTIONS, OPTION_KEYS, updateValueOf } from '../overlay/networks/options.ts';
 import { keyOfPort } from '../overlay/ports/mesh-ports.ts';
 import { entryJson, summedEntries } from '../inspect/flows/entries.ts';
@@ -21,7 +22,6 @@ import { isLeftOverBridge } from './rule-bridge.ts';
 
 export interface CompareOptions {
   readonly prunes: boolean;
-  readonly isEncryptedByDefault: boolean;
   readonly origin: ListedDefinition['origin'];
 }
 
@@ -67,7 +67,7 @@ class Comparison {
     return { differences: this.#differences, encrypts, options, entries, ...ports };
   }
 
-  /** A fixed value that the file leaves open is no difference, unless it is a protection. */
+  /** A fixed value that the file leaves open is no difference, except for `internal`. */
   #compareFixed(): void {
     const { settings, labels } = this.#wanted;
     const present = this.#present.settings;
@@ -75,6 +75,8 @@ class Comparison {
     for (const key of FIXED_KEYS) {
       const [before = 'none', after] = [present[key], settings[key]];
       if (after === undefined || after === before) continue;
+      if (key === 'mtu' && matchesMtu(Number(after), present)) continue;
+
       const name = key.replace(/6$/, '');
       this.#note('refuse', { kind: 'setting', name, before: `${before}`, after: `${after}` });
     }
@@ -85,29 +87,21 @@ class Comparison {
         this.#note('refuse', { kind: 'label', name, before, after });
     }
 
-    if (settings.internal === undefined && present.internal) this.#noteFixedProtection('internal');
+    // A cluster that is rebuilt from the file would lack this protection.
+    const { prunes, origin } = this.#options;
+    if (settings.internal === undefined && present.internal && origin === 'command')
+      this.#note(prunes ? 'refuse' : 'keep', { kind: 'setting', name: 'internal', before: 'true' });
   }
 
   #compareEncryption(): boolean {
     const before = this.#present.settings.encrypted;
     const after = this.#wanted.settings.encrypted;
 
-    if (after === undefined) {
-      if (before && !this.#options.isEncryptedByDefault) this.#noteFixedProtection('encrypted');
-      return false;
-    }
-    if (after === before) return false;
+    if (after === undefined || after === before) return false;
 
     const values = { before: `${before}`, after: `${after}` };
     this.#note(after ? 'change' : 'refuse', { kind: 'setting', name: 'encrypted', ...values });
     return after;
-  }
-
-  /** A cluster that is rebuilt from the file would lack this protection. */
-  #noteFixedProtection(name: string): void {
-    const { prunes, origin } = this.#options;
-    if (origin === 'command')
-      this.#note(prunes ? 'refuse' : 'keep', { kind: 'setting', name, before: 'true' });
   }
 
   #compareOptions(): OptionValues {

@@ -70,17 +70,17 @@ export function asPreview(creation: NetworkCreation, { removals }: Pick<Plan, 'r
 class Planner {
   readonly #api: Api;
   readonly #plan: Pick<Plan, 'file' | 'cluster' | 'removals'>;
-  readonly #options: { readonly prunes: boolean; readonly isEncryptedByDefault: boolean };
+  readonly #prunes: boolean;
 
   constructor(api: Api, plan: Pick<Plan, 'file' | 'cluster' | 'removals'>, prunes: boolean) {
     this.#api = api;
     this.#plan = plan;
-    this.#options = { prunes, isEncryptedByDefault: plan.cluster.isEncryptedByDefault };
+    this.#prunes = prunes;
   }
 
   update(before: ClusterNetwork, wanted?: WantedNetwork): PlannedTransition {
     const { id, name, origin } = before.settings;
-    const change = compareNetwork(wanted ?? nothingOf(name), before, { ...this.#options, origin });
+    const change = compareNetwork(wanted ?? nothingOf(name), before, { prunes: this.#prunes, origin });
 
     return { network: name, reference: id, wanted, before, change };
   }
@@ -88,7 +88,7 @@ class Planner {
   /** The new network may inherit options and rules from a removed one, and these are differences too. */
   async create(wanted: WantedNetwork): Promise<PlannedTransition> {
     const { name } = wanted;
-    const options = { ...this.#options, origin: 'command' } as const;
+    const options = { prunes: this.#prunes, origin: 'command' } as const;
     await refusing(this.#plan.file, wanted.lineOf(), () => this.#refuseExternal(wanted));
 
     // The output shows what the file adds to a network that has only its fixed and its inherited parts.

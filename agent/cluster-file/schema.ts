@@ -11,7 +11,11 @@ import type { OptionKey } from '../overlay/networks/options.ts';
 
 /** The settings that `--opt` takes too, so the file has them in either place. */
 const OPT_SETTINGS = {
-  encrypted: z.boolean().describe("Traffic between hosts is encrypted. The default is the cluster's"),
+  encrypted: z
+    .boolean()
+    .describe(
+      "Traffic between hosts is encrypted. Without this key, a new network has the cluster's default",
+    ),
   vni: z.int().min(1).max(VNI_MAX).describe('The VXLAN network identifier. The default is a free one'),
   mtu: z.int().min(MTU_MIN).max(MTU_MAX).describe('The default is the largest MTU that fits the underlay'),
 };

@@ -108,11 +108,14 @@ export class ClusterNetworkCommands implements NetworkCommands {
     return withWarnings({ ...network, changed }, [...inherited, ...warnings]);
   }
 
-  async update(nameOrId: string, update: NetworkUpdate): Promise<NetworkDetail> {
-    const { id, name, warnings, ...outcome } = await runUpdate(this.#parts, nameOrId, update);
+  async update(namesOrIds: readonly string[], update: NetworkUpdate): Promise<NetworkDetail[]> {
+    const outcomes = await runUpdate(this.#parts, namesOrIds, update);
 
-    const network = await this.#afterStoring(id, name);
-    return withWarnings({ ...network, ...outcome }, warnings);
+    return Promise.all(
+      outcomes.map(async ({ id, name, warnings, ...outcome }) =>
+        withWarnings({ ...(await this.#afterStoring(id, name)), ...outcome }, warnings),
+      ),
+    );
   }
 
   async remove(nameOrId: string, force: boolean): Promise<NetworkRemoval> {

@@ -6,6 +6,7 @@ import { OverlaydError } from '../platform/base/errors.ts';
 import type { NetworkDefinitions } from '../overlay/networks/definitions/definitions.ts';
 import type { NetworkSpec } from '../overlay/networks/interface.ts';
 import type { LocalNetworks } from '../overlay/networks/local/local-networks.ts';
+import { loweredMtuWarnings } from '../overlay/networks/network-mtu.ts';
 import { NETWORK_OPTIONS, optionOf, requestLabels } from '../overlay/networks/options.ts';
 import { modeForList } from '../inspect/flows/outbound-list.ts';
 import type { StoredEntry } from '../inspect/flows/schemas.ts';
@@ -67,10 +68,11 @@ async function create(
   isNew: boolean,
 ): Promise<CreationOutcome> {
   // The rules are stored first, so the network is never open, not even after a crash.
-  const { id } = await local.create(spec, rules?.store);
+  const network = await local.create(spec, rules?.store);
 
   const confirmed = isNew ? await rules?.confirm() : undefined;
-  return { id, name: spec.name, changed: isNew, warnings: confirmed?.warnings ?? [] };
+  const warnings = [...loweredMtuWarnings(spec.mtu, network), ...(confirmed?.warnings ?? [])];
+  return { id: network.id, name: spec.name, changed: isNew, warnings };
 }
 
 /** Throws OverlaydError if the network exists without this list. */

@@ -74,6 +74,8 @@ function settingWarnings(network: ProjectNetwork, found: ClusterNetwork): string
     warnings.push(
       `network "${name}" is not encrypted, unlike in the Compose file. Run ${encryptCommand(name)}.`,
     );
+  if (encrypted === false && found.encrypted)
+    warnings.push(`network "${name}" is encrypted, unlike in the Compose file. ${recreate}`);
   if (internal === true && found.internal !== true)
     warnings.push(`network "${name}" is not internal, unlike in the Compose file. ${recreate}`);
   if (subnet !== undefined && subnet !== found.subnet)

@@ -6,7 +6,7 @@
  */
 import { OverlaydError } from '../platform/base/errors.ts';
 import { printable } from '../platform/cli/output.ts';
-import { NAME_PATTERN } from '../overlay/networks/given-options.ts';
+import { NAME_PATTERN, truthOf } from '../overlay/networks/given-options.ts';
 import type { NetworkSpec } from '../overlay/networks/interface.ts';
 import type { ComposeNetwork, Project } from './project.ts';
 
@@ -84,12 +84,21 @@ export function hasOption({ driver_opts: options }: ComposeNetwork, name: string
   return options.has(name) && options.get(name)!.toLowerCase() !== 'false';
 }
 
+/** Undefined if the file leaves encryption to the cluster. Only a clear "no" turns it off. */
+function encryptionOf({ driver_opts: options, labels }: ComposeNetwork): boolean | undefined {
+  const texts = [options.get('encrypted'), labels.get('overlayd.encrypted')].filter(
+    (text) => text !== undefined,
+  );
+  return texts.length === 0 ? undefined : texts.some((text) => truthOf(text) !== false);
+}
+
 /** The settings of the file that an overlayd network can have too. */
 export function specOf({ name, definition }: ProjectNetwork): NetworkSpec {
   const pools = definition.ipam?.config ?? [];
   const ipv4 = pools.find(({ subnet }) => subnet?.includes(':') === false);
   const ipv6 = pools.find(({ subnet }) => subnet?.includes(':') === true);
   const mtu = Number(definition.driver_opts.get(MTU_OPTION));
+  const encrypted = encryptionOf(definition);
   return {
     name,
     ...(ipv4?.subnet !== undefined && { subnet: ipv4.subnet }),
@@ -97,7 +106,7 @@ export function specOf({ name, definition }: ProjectNetwork): NetworkSpec {
     ...(ipv6?.subnet !== undefined && { subnet6: ipv6.subnet }),
     ...(ipv6?.gateway !== undefined && { gateway6: ipv6.gateway }),
     ...(mtu > 0 && { mtu }),
-    ...(hasOption(definition, 'encrypted') && { encrypted: true }),
+    ...(encrypted !== undefined && { encrypted }),
     internal: definition.internal,
   };
 }

@@ -50,6 +50,7 @@ const networkSchema = z.object({
   driver_opts: mapOf(scalar),
   external: z.boolean().default(false),
   internal: z.boolean().default(false),
+  labels: mapOf(scalar),
   ipam: z
     .object({
       config: z

@@ -1,7 +1,7 @@
 /**
  * Records in a network's removal which of its protections cannot be turned off, such as encryption. The next
- * network of that name does not inherit them, so every host compares that network with the record. Only
- * encryption that an update has set is inherited, because no Compose file or script repeats that.
+ * network of that name inherits only encryption, and its request can refuse that. So every host compares that
+ * network with the record.
  *
  * The record uses labels, whose names sort after all other labels of a removal. A version that adds them
  * therefore usually supersedes the other versions without a new revision.
@@ -9,13 +9,13 @@
 import type { MadeNetwork } from '../state/values/network.ts';
 import { onlyLabels, withoutLabels } from './change-times.ts';
 import type { Labels } from './change-times.ts';
-import { ENCRYPTED_LABEL } from './option-merge.ts';
+import { WAS_SPLIT_LABEL, WAS_UNENCRYPTED_LABEL } from './docker-successors.ts';
 import { FIXED_PROTECTIONS, levelOf } from './protections.ts';
 import type { FixedProtection } from './protections.ts';
 
 /** Lists the protections, separated by commas. */
 const WAS_LABEL = 'overlayd.was';
-/** An update had encrypted the network. The host that removed the network may have missed that. */
+/** The network itself was encrypted, perhaps by an update that the host which removed it has missed. */
 const UPDATED_LABEL = 'overlayd.was-updated';
 const LIST_LABELS = [WAS_LABEL, UPDATED_LABEL];
 
@@ -40,11 +40,10 @@ export function fixedProtectionLabels(
   network: MadeNetwork,
   expected: readonly FixedProtection[] = [],
 ): Labels {
-  const isUpdated = network.encrypted && ENCRYPTED_LABEL in network.made.labels;
   const own = FIXED_PROTECTIONS.filter((protection) => levelOf(network, protection) > 0);
   return {
     ...labelsExpecting([...own, ...expected]),
-    ...(isUpdated && { [UPDATED_LABEL]: 'encrypted' }),
+    ...(network.encrypted && { [UPDATED_LABEL]: 'encrypted' }),
   };
 }
 
@@ -54,8 +53,8 @@ export function expectedProtections(removals: readonly Labels[]): FixedProtectio
   return FIXED_PROTECTIONS.filter((protection) => listed.includes(protection));
 }
 
-/** Whether a successor of these removals inherits encryption. */
-export function inheritsEncryption(removals: readonly Labels[]): boolean {
+/** Whether one of these removed networks was itself encrypted, and no operator has confirmed the loss. */
+export function hadEncryption(removals: readonly Labels[]): boolean {
   return unconfirmedIn(removals, UPDATED_LABEL).includes('encrypted');
 }
 
@@ -65,8 +64,11 @@ export function confirmationLabels(labels: Labels): Labels {
   return Object.fromEntries(keys.map((key) => [confirmationKeyOf(key), 'true']));
 }
 
-/** The labels of fixed protections, and their confirmations, that only `other` has. */
+/** The labels of this file and of docker-successors.ts that only `other` has. */
 export function addedFixedLabels(own: Labels, other: Labels): Labels {
   const keys = LIST_LABELS.flatMap((key) => [key, confirmationKeyOf(key)]);
-  return withoutLabels(onlyLabels(other, keys), Object.keys(own));
+  return withoutLabels(
+    onlyLabels(other, [...keys, WAS_UNENCRYPTED_LABEL, WAS_SPLIT_LABEL]),
+    Object.keys(own),
+  );
 }

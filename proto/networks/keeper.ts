@@ -196,12 +196,18 @@ export class NetworkKeeper {
     return this.#registry.version !== version;
   }
 
-  /** Removes a network permanently on all hosts. `ids` has its ID first, and then its aliases. */
-  remove(now: number, ids: readonly string[], name: string): void {
+  /**
+   * Removes a network permanently on all hosts. `ids` has its ID first, and then its aliases. A successor may
+   * lack the fixed protections of a provisional network, which nobody has asked for.
+   */
+  remove(now: number, ids: readonly string[], name: string, isProvisional = false): void {
     const atMs = this.#options.wall();
     this.#commit((registry) => {
       const first = registry.made.get(ids[0]!);
-      const protection = first && protectionAtRemoval(registry.removalsOf(first.name), first);
+      let protection = first && protectionAtRemoval(registry.removalsOf(first.name), first);
+      if (protection && isProvisional)
+        protection = withFixedLabels(protection, confirmationLabels(protection.labels));
+
       for (const id of ids)
         if (!registry.gone.has(id))
           registry.remove(id, { atMs, name, by: this.#options.self, protection }, atMs);

@@ -33,7 +33,12 @@ import { strictness } from './protections.ts';
  */
 export const UNTIMED_REVISION = 2 ** 31;
 
-/** Marks a network that an update has encrypted, and its successors. */
+/**
+ * With `false`, Docker's request has turned encryption off (docker-successors.ts).
+ *
+ * Until 0.10.0: an update that encrypts a network sets `true`. Without that, the previous release does not
+ * record in the network's removal that the successor inherits encryption.
+ */
 export const ENCRYPTED_LABEL = 'overlayd.encrypted';
 
 /** Returns `known` itself if the other version adds nothing. */

@@ -16,7 +16,7 @@ interface Settings {
 /** A network in any form. A record has `internal` and its labels in `made`. */
 type Network = Settings & { readonly made?: Settings | undefined };
 
-/** A fixed protection cannot be turned off, and a successor of the network does not inherit it. */
+/** A fixed protection cannot be turned off. A successor of the network inherits only encryption. */
 interface FixedRow {
   readonly isOn: (network: Settings) => boolean;
   /** The end of "The network is …". */

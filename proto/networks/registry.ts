@@ -13,6 +13,7 @@ import type { Family } from '../prefix.ts';
 import { labelsFit } from '../state/values/network.ts';
 import type { MadeNetwork } from '../state/values/network.ts';
 import type { GoneNetwork } from '../state/values/network-gone.ts';
+import { dockerSuccessorLabels } from './docker-successors.ts';
 import { fixedProtectionLabels } from './fixed-protections.ts';
 import {
   lastProtections,
@@ -173,7 +174,7 @@ export class NetworkRegistry {
     if (known === undefined) return gone.protection;
 
     const options = this.#mergedOptions(known.made, gone);
-    const labels = fixedProtectionLabels(known);
+    const labels = { ...fixedProtectionLabels(known), ...dockerSuccessorLabels(known, this.#made.values()) };
     if (options !== undefined) return withFixedLabels(options, labels);
     if (Object.keys(labels).length === 0) return undefined;
 

@@ -72,7 +72,7 @@ await t.test('what only the cluster has is reported, and stays without --prune',
   await user.ask(a, networksApi.update, { guard: 'strict', mesh: true, allowOut: ['internet:443'] }, 'prod');
   await user.ask(a, portsApi.publish, portOf(15_432, 'prod'), 'db');
   await user.ask(a, networksApi.create, { name: 'test', subnets: ['10.91.0.0/24'] });
-  const bare = 'networks: { prod: { encrypted: true }, lab: }';
+  const bare = 'networks: { prod: {}, lab: }';
   const extras = [
     'prod: option mesh: true',
     'prod: option policy: deny',
@@ -111,11 +111,11 @@ await t.test('what only the cluster has is reported, and stays without --prune',
 await t.test('a refusal names its line, and no other part of the file is applied', async (test) => {
   const { user, a, b, onA } = await start(test);
   await onA.apply(`networks:
-    red: { subnet: 10.90.0.0/20, vni: 77, mtu: 1450, labels: { team: web }, publish: { site: '8443:80' } }
+    red: { subnet: 10.90.0.0/20, vni: 77, mtu: 1450, encrypted: false, labels: { team: web }, publish: { site: '8443:80' } }
     vault: { encrypted: true, internal: true }
     shared: {}
-    left: { options: { routed: true } }
-    right: { options: { routed: true } }
+    left: { encrypted: false, options: { routed: true } }
+    right: { encrypted: false, options: { routed: true } }
     direct: { options: { masquerade: false, guard: 'off' } }`);
   await user.wait(3);
   await user.ask(b, networksApi.attach, {}, 'shared');
@@ -133,7 +133,7 @@ await t.test('a refusal names its line, and no other part of the file is applied
     ['red: { labels: { team: db } }', /the label "team" of network "red" is web/],
     ['red: { options: { host-gateway: false } }', /"host-gateway" of network "red" is true/],
     ['vault: { encrypted: false }', /"encrypted" of network "vault" is true/],
-    ['red: { encrypted: true, mtu: 1450 }', /encryption lowers the MTU/],
+    ['vault: { mtu: 1451 }', /"mtu" of network "vault" is 1418/],
     ['blue: { vni: 77 }', /VNI 77 is already used by network "red"\n.*omit the key "vni"/],
     ['blue: { mtu: 9000 }', /mtu 9000 does not fit/],
     ['blue: { options: { egress-via: internet@bb } }', /knows no member "bb" \(did you mean "b"/],
@@ -145,7 +145,12 @@ await t.test('a refusal names its line, and no other part of the file is applied
     ["blue: { internal: true, publish: { db: '1:1' } }", /network "blue" is internal/],
     ["blue: { publish: { shop: '8443:80' } }", /published for "site" on network "red"/],
     ['left: { encrypted: true }', /Add "routed: true" or "routed: false"/],
-    ['left: { encrypted: true, options: { routed: true } }', /lose its routes to .* right/],
+    [
+      'left: { encrypted: true, options: { routed: true } }',
+      /no route to the unencrypted routed networks right/,
+    ],
+    ['blue: { options: { routed: true } }', /no route to the unencrypted routed networks left, right/],
+    ['shared: { options: { routed: true } }', /no route to the unencrypted routed networks left, right/],
     ['rde: { external: true }', /the external network "rde" does not exist/],
   ];
   for (const [line, cause] of refusals)
@@ -163,7 +168,6 @@ await t.test('a refusal names its line, and no other part of the file is applied
     stderr: /"red" is in use:\n +b: 1 endpoint/,
   });
   test.match(await pruned(/ +internal: true\n/), { status: 2, stderr: /"internal: true", which --prune/ });
-  test.match(await pruned(/ +encrypted: true\n/), { status: 2, stderr: /"encrypted: true", which --prune/ });
   test.match(await pruned(/ +masquerade: false\n/), { status: 2, stderr: /"masquerade: false", which/ });
   test.match(await onA.apply('networks: {}', '--prune'), { status: 2, stderr: /the file names no network/ });
 
@@ -292,7 +296,7 @@ await t.test('an export rebuilds an equal cluster, with each value of each optio
   const labels = { no: 'off', 'a: b': "#'\u00a0\u202e\n", '007': '', null: 'null' };
   const requests = [
     { name: '007', subnets: ['10.70.0.0/24', 'fd70::/64'], vni: 7, mtu: 1300, encrypted: true, labels },
-    { name: 'no', subnets: ['10.71.0.0/24'], gateways: ['10.71.0.9'] },
+    { name: 'no', subnets: ['10.71.0.0/24'], gateways: ['10.71.0.9'], encrypted: false },
     { name: 'six', subnets: ['fd72::/64'], internal: true },
     { name: 'own', subnets: ['10.73.0.0/24'], gateways: ['10.73.0.9'], labels: { drouter: 'true' } },
     { name: 'compose_default', labels: { 'overlayd.docker': 'true' }, allowOut: ['dns:*.example.org:443'] },

@@ -7,7 +7,7 @@ const program = await loadProgram();
 const programOf = () => program;
 
 /** No other host can repair what host a loses. */
-const ALONE = 'cluster 1 a b write=200; create a red; wait 12; cut b';
+const ALONE = 'cluster 1 a b write=200; create a red encrypted=false; wait 12; cut b';
 
 const afterEach = (...commands: string[]): string =>
   [ALONE, ...commands.map((command) => `blackout 99 ${command}`)].join('; ');

@@ -21,8 +21,13 @@ async function twoHosts(test: Test, access?: Access) {
     operator,
     a,
     b,
+    /** The network is unencrypted, unless `more` says otherwise. */
     create: async (host: Host, more: Partial<NetworkCreate> = {}) => {
-      const network = await operator.ask(host, networksApi.create, { name: 'red', ...more });
+      const network = await operator.ask(host, networksApi.create, {
+        name: 'red',
+        encrypted: false,
+        ...more,
+      });
       await operator.wait(3);
       return network;
     },
@@ -53,46 +58,7 @@ await t.test('a host that is cut off is unconfirmed, and its updates undo nothin
   test.match(await update(a, ENCRYPT), { changed: false, unconfirmed: { length: 0 }, warnings: undefined });
 });
 
-await t.test('only encryption that an update has set is inherited', async (test) => {
-  const { operator, a, b, create, update, remove } = await twoHosts(test);
-  await create(a, ENCRYPT);
-  test.has(await update(a, ENCRYPT), { changed: false });
-  await remove(a);
-  test.match(await create(a), { encrypted: false, warnings: [/networks update red --encrypted/] });
-  await update(b, ENCRYPT);
-  test.notMatch(await operator.doctor(a), 'is not encrypted');
-  for (const host of [b, a]) {
-    await remove(host);
-    await test.rejects(create(host, { mtu: 1450 }), { message: /keeps the encryption .* mtu 1450/ });
-    test.match(await create(host), { encrypted: true, mtu: 1418, warnings: [/has kept the encryption/] });
-  }
-  await update(a, ENCRYPT);
-  test.notMatch(await operator.doctor(a), 'has kept');
-
-  await remove(a);
-  const copy = { name: 'red', encrypted: false, mtu: 1450, isRestored: true };
-  const restored = await operator.on(a, ({ networks }) => networks.open.local.create(copy));
-  test.has(restored, { encrypted: true, mtu: 1418 }, "a runtime's outdated copy inherits it too");
-
-  await remove(a);
-  test.match(await create(a, { encrypted: false }), { encrypted: false, warnings: [/is not encrypted/] });
-  test.has(await update(b, { confirm: true }), { changed: true });
-  test.has(await update(b, { confirm: true }), { changed: false });
-  await remove(b);
-  test.match(await create(b), { encrypted: false, warnings: undefined });
-});
-
-await t.test('an update is refused if it would separate routed networks, or lacks keys', async (test) => {
-  const { a, create, update, show } = await twoHosts(test);
-  for (const name of ['red', 'blue'])
-    await create(a, { name, mtu: 1440, labels: { 'overlayd.routed': 'true' } });
-  await test.rejects(update(a, { ...ENCRYPT, policy: 'deny' }), { message: /its routes to .* blue/ });
-  test.has(await show(a), { encrypted: false, policy: 'off' });
-  test.match(await update(a, { ...ENCRYPT, routed: false }), { warnings: [/fallen from 1440 to 1418/] });
-  await update(a, ENCRYPT, 'blue');
-  test.has(await update(a, { routed: true }), { encrypted: true, routed: true });
-  await test.rejects(update(a, ENCRYPT, 'overlay'), { code: 'OVL_NETWORK_CONFIGURED' });
-
+await t.test('an update is refused if a host lacks keys', async (test) => {
   const open = await twoHosts(test, 'open');
   await open.create(open.a);
   await test.rejects(open.update(open.a, ENCRYPT), { message: /on a has no keyring/ });
@@ -107,7 +73,7 @@ await t.test('a repeat changes nothing, and writes nothing while all hosts agree
   await operator.wait(3);
   const before = await stored();
   for (const host of [a, b]) {
-    test.has(await create(host), { changed: false });
+    test.has(await create(host, { encrypted: undefined }), { changed: false });
     for (const each of [...updates, { routed: false }])
       test.has(await update(host, each), { changed: false });
   }
@@ -122,14 +88,17 @@ await t.test('a repeat changes nothing, and writes nothing while all hosts agree
   test.has(await show(b), { policy: 'deny' }, 'a repeat wins against a change that it has missed');
 });
 
-const TWINS = 'cut b; create a red; create b red; run a red box1; run b red box2; heal; wait 70';
-const CUT = 'create a red; wait 12; cut b; encrypt a red';
+const TWINS =
+  'cut b; create a red encrypted=false; create b red encrypted=false; run a red box1; run b red box2; heal; wait 70';
+const CUT = 'create a red encrypted=false; wait 12; cut b; encrypt a red';
 for (const [title, steps] of Object.entries({
   'merged twins are encrypted together': `${TWINS}; encrypt b red; restart a`,
-  'a twin that has missed the encryption is reported': 'cut b; create a red; create b red; encrypt b red',
-  'successors that have missed the encryption are reported': `${CUT}; rm b red; create b red; rm b red; create b red`,
+  'a twin that has missed the encryption is reported':
+    'cut b; create a red encrypted=false; create b red encrypted=false; encrypt b red',
+  'successors that have missed the encryption are reported': `${CUT}; rm b red; create b red encrypted=false; rm b red; create b red encrypted=false`,
   'a successor inherits encryption that the removal has missed': `${CUT}; rm b red; heal; wait 75; create b red`,
-  'a member that has stopped is unconfirmed': 'create a red; wait 12; stop b; wait 15; encrypt a red',
+  'a member that has stopped is unconfirmed':
+    'create a red encrypted=false; wait 12; stop b; wait 15; encrypt a red',
   'encryption outlives a damaged file': `${CUT}; damage a networks.json; create a red`,
 }))
   await t.test(title, async (test) =>

@@ -27,7 +27,8 @@ const CLOCK_ERROR = `(${[300, 3_600, 5_184_000, 157_680_000].flatMap((each) => [
 const OPTION =
   '(policy=deny|policy=deny|policy=labels|policy=off|mesh=true|mesh=false|routed=true|guard=strict|guard=default|discovery=all|discovery=false|host-source=gateway|host-source=host)';
 const LIST = '(red|red|blue|blue,red|*|-)';
-const CREATE = 'create H N (||policy=labels|policy=labels|mesh=true|host-gateway=false)';
+const CREATE =
+  'create H N (|encrypted=false|policy=labels|policy=labels encrypted=false|mesh=true|host-gateway=false)';
 const RUN = 'run H N BOX (|||||10)';
 const APPLY = `apply H N ${OPTION} (|rule=PORT|rule=PORT) (|port=PORT) (|||encrypted) (||prune)`;
 const PUBLISH = `${RUN}; publish H N PORT`;

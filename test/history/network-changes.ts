@@ -40,7 +40,12 @@ export async function createNetwork(
 ): Promise<unknown> {
   const { world, promises, host } = context;
   const isPlain = encrypted === false || labels['overlayd.encrypted'] === 'false';
-  const inherits = promises.expectsEncryption(host, name) && !isPlain;
+  // The previous release creates unencrypted networks.
+  const isDefault =
+    host.daemon?.cluster.node.cluster !== undefined && host.daemon.cluster.isEncryptedByDefault();
+  // Docker's request keeps an unencrypted network as it was.
+  const mayKeep = 'overlayd.docker' in labels;
+  const mustEncrypt = ((isDefault && !mayKeep) || promises.expectsEncryption(host, name)) && !isPlain;
   const predecessors = [...world.networks.values()].filter(
     (each) => each.name === name && isGone(host, each),
   );
@@ -55,8 +60,10 @@ export async function createNetwork(
   if (created === undefined) return refusal;
   if (world.networks.has(created.id!)) return refusal ?? new Refusal('the network exists');
 
-  if (inherits && !created.encrypted)
+  if (mustEncrypt && !created.encrypted)
     throw new Broken('encrypted', `${host.name} has created ${name} without encryption`);
+  if (isPlain && created.encrypted)
+    throw new Broken('durable', `${host.name} has encrypted ${name} against the request`);
   if (isDiverted && optionOf(created, 'egressVia') === 'none')
     throw new Broken('diverted', `${host.name} has created ${name} without egress hosts`);
 
@@ -74,6 +81,8 @@ export async function createNetwork(
     dispossessed: new Set(),
     mayLackPool: refusal !== undefined,
   };
+
+  if (isDefault && created.encrypted) network.encryptions = [network];
 
   world.networks.set(network.id, network);
   world.knowledge.learn(host.name, network);

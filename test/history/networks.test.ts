@@ -87,16 +87,17 @@ await t.test('a network keeps its mode when a runtime creates it again after fil
 
 await t.test('every host reports lost encryption, until any host confirms the loss', async (test) => {
   const warning = 'warn: network "red" is not encrypted, but a removed network';
-  const history = 'cluster 1 a b c; create b red encrypted=true; wait 12; rm c red; wait 3; create b red';
+  const history = 'cluster 1 a b c; create b red; wait 12; rm c red; wait 3; create b red encrypted=false';
   test.match((await outcomeOf(test, `${history}; wait 3; restart a`)).doctor, warning);
   const { doctor } = await outcomeOf(test, `${history}; wait 12; cut a; confirm c red; restart c`);
   test.notMatch(doctor, warning);
 });
 
 await t.test('lost encryption is reported if the creator did not know the removed network', async (test) => {
-  const missed = 'cluster 1 a b; cut a; create b red encrypted=true; rm b red; create a red';
+  const missed = 'cluster 1 a b; cut a; create b red; rm b red; create a red encrypted=false';
   test.match((await outcomeOf(test, missed)).doctor, '"red" is not encrypted');
-  const damaged = 'cluster 1 a; create a red encrypted=true; damage a networks.json; restart a; create a red';
+  const damaged =
+    'cluster 1 a; create a red; damage a networks.json; restart a; create a red encrypted=false';
   test.match((await outcomeOf(test, `${damaged}; restart a`)).doctor, '"red" is not encrypted');
   test.notMatch((await outcomeOf(test, `${damaged}; confirm a red; restart a`)).doctor, 'not encrypted');
 });

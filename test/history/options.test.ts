@@ -4,7 +4,6 @@
  */
 import t from 'tap';
 import type { Test } from 'tap';
-import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import { readOptions } from '../../agent/overlay/networks/given-options.ts';
 import {
   NETWORK_OPTIONS,
@@ -12,40 +11,13 @@ import {
   defaultText,
   optionText,
 } from '../../agent/overlay/networks/options.ts';
-import type { Route, RouteSpec } from '../../agent/platform/api/route.ts';
-import { startApi } from '../../agent/platform/api/server.ts';
-import { OverlaydError } from '../../agent/platform/base/errors.ts';
 import { commandsIn } from '../../agent/platform/base/printed-commands.ts';
 import { networkOptionsPage } from '../../agent/reference/network-options.ts';
-import { directoryOf } from '../agent/overlay/networks/local-host.ts';
-import { silentLog } from '../agent/platform/api/fake-view.ts';
-import { inProcess } from '../agent/platform/cli/overlayd.ts';
-import type { Host } from './host.ts';
 import { Operator } from './operator.ts';
+import { shellOn } from './shell.ts';
 
 /** A real value for each form of free text. */
 const EXAMPLES: Record<string, string> = { 'DESTINATION@HOST': 'internet@b' };
-
-/** Returns a function that runs `overlayd networks …` on the host. */
-async function shellOn(test: Test, user: Operator, host: Host) {
-  const socket = `${directoryOf(test)}/api.sock`;
-  const routes = (Object.values(networksApi) as RouteSpec[]).map((spec): Route => ({
-    spec,
-    async handle({ body, parameters }) {
-      const [result] = await user.on(host, (daemon) =>
-        Promise.allSettled([daemon.api(spec, body, parameters['name'])]),
-      );
-      if (result.status === 'fulfilled') return result.value;
-      // A simulated daemon has its own copy of the class.
-      const { code, message, hint, exitCode } = result.reason as OverlaydError;
-      throw new OverlaydError(code, message, { ...(hint && { hint }), exitCode });
-    },
-  }));
-  const api = await startApi(routes, socket, silentLog);
-  test.teardown(() => api.close());
-
-  return (line: string) => inProcess(['networks', ...line.split(' '), '--socket', socket]);
-}
 
 async function start(test: Test) {
   const user = new Operator(test);
@@ -134,7 +106,7 @@ void t.test('the lines of inspect keep their order', async (test) => {
   test.strictSame(lines.slice(first, first + 9), [
     'egress       -',
     'egress via   a to internet (standby: b)',
-    'encrypted    no',
+    'encrypted    yes',
     'routed       yes',
     'mesh         yes',
     'discovery    yes',

@@ -12,7 +12,7 @@ await t.test('a host that has just restarted misses no host of its previous run'
   const operator = new Operator(test, 'keyring');
   const a = await operator.add('a');
   const b = await operator.add('b', a);
-  await operator.ask(a, networksApi.create, { name: 'red' });
+  await operator.ask(a, networksApi.create, { name: 'red', encrypted: false });
   await operator.wait(3);
   operator.cut(b);
   a.kill();

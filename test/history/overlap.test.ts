@@ -6,7 +6,7 @@ import { loadProgram } from './program.ts';
 const program = await loadProgram();
 const programOf = () => program;
 
-const START = 'cluster 1 a b p; create a red; run b red box1; wait 12';
+const START = 'cluster 1 a b p; create a red encrypted=false; run b red box1; wait 12';
 
 const HISTORIES = {
   'the lists of one host apply in the order of their commands':

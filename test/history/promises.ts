@@ -256,7 +256,7 @@ export class Promises {
     };
   }
 
-  /** Whether the host must know that an update has encrypted a network of this name. */
+  /** Whether the host must know that a network of this name was encrypted. */
   expectsEncryption(host: Host, name: string): boolean {
     const { networks, confirmed } = this.#world;
     const named = [...networks.values()].filter((network) => network.name === name);

@@ -29,7 +29,9 @@ class Roles extends Operator {
     const user = new Roles(test);
     const a = await user.add('a');
     const b = networks ? await user.admit(user.machine('b'), a, networks) : await user.add('b', a);
-    for (const network of [RED, BLUE]) await user.ask(a, networksApi.create, network);
+    // Some tests encrypt the networks.
+    for (const network of [RED, BLUE])
+      await user.ask(a, networksApi.create, { ...network, encrypted: false });
     await user.wait(15);
     return { user, a, b };
   }

@@ -21,7 +21,7 @@ export interface Network {
   mayLackPool: boolean;
   /** The fact of its removal. */
   removal?: object;
-  /** The facts of the updates that have encrypted it. */
+  /** The facts of the creation or the updates that have encrypted it. */
   encryptions?: object[];
 }
 

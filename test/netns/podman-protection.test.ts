@@ -12,7 +12,7 @@ const ARGS = ['--init', '--podman-socket', 'none'];
 netnsTest("the protection of Podman's networks", ['curl'], async (t) => {
   const { testbed, daemons } = testbedFor(t);
   const host = testbed.addHost();
-  let daemon = await startAlone(daemons, host, ARGS);
+  const daemon = await startAlone(daemons, host, ARGS);
   const api = apiOf(daemon);
   const { socket } = daemon;
   const create = (name: string, more: object = {}) =>
@@ -20,12 +20,10 @@ netnsTest("the protection of Podman's networks", ['curl'], async (t) => {
       { args: ['create'], input: { ...RECORDED.podman5Create.input, name, subnets: null, ...more } },
       { socket },
     );
-  const reported = async (): Promise<string[]> =>
-    (await problemsOf(daemon)).flatMap(({ check, what }) => (check === 'unencrypted-network' ? what : []));
 
-  await create('early');
+  await create('early', { options: { encrypted: 'false' } });
   const blue = await create('project_blue', {
-    labels: { 'overlayd.name': 'blue', 'overlayd.encrypted': 'true', team: 'web' },
+    labels: { 'overlayd.name': 'blue', team: 'web' },
   });
   t.match(blue, {
     status: 0,
@@ -41,37 +39,27 @@ netnsTest("the protection of Podman's networks", ['curl'], async (t) => {
     output: { error: /encrypted is false/ },
   });
 
-  await create('early');
-  await create('wanted', { options: { encrypted: 'false' } });
-  t.strictSame(await reported(), [], 'existing networks and explicit choices are not reported');
-  await create('systemd-blue');
-  await create('bleu');
+  const isEncrypted = async (name: string): Promise<boolean> =>
+    (await api.ask(networksApi.show, { parameters: { name } })).encrypted;
   t.match(
-    daemon.log(),
-    /"warn".*new unencrypted network \\"systemd-blue\\".*did you mean \\"blue\\".*NetworkName=/,
+    await create('early'),
+    { status: 0 },
+    'a request without the option accepts an unencrypted network',
   );
-  await daemon.stop('SIGKILL');
-  daemon = await startAlone(daemons, host, ARGS);
-  t.match(
-    (await reported()).sort(),
-    [/"bleu".*did you mean "blue"/, /"systemd-blue"/],
-    'the doctor reports both after a restart',
-  );
-  await api.ask(networksApi.create, { body: { name: 'bleu', encrypted: false } });
-  await api.ask(networksApi.remove, { parameters: { name: 'systemd-blue' }, query: {} });
-  t.strictSame(await reported(), [], 'one is confirmed, and the other is removed');
-  await create('late');
-  t.match(await reported(), [/"late"/]);
-  await api.ask(networksApi.update, { parameters: { name: 'late' }, body: { encrypted: true } });
-  t.strictSame(await reported(), [], 'a third is encrypted');
+  await create('labelled', { labels: { 'overlayd.encrypted': 'false' } });
+  for (const name of ['early', 'labelled']) t.equal(await isEncrypted(name), false, name);
 
-  const inner = await create('inner', { internal: true });
+  for (const attempt of ['first', 'second'])
+    t.match(await create('wide', { options: { mtu: '1450' } }), { status: 0 }, attempt);
+  t.match(await api.ask(networksApi.show, { parameters: { name: 'wide' } }), { encrypted: true, mtu: 1418 });
+
+  const inner = await create('inner', { internal: true, options: { encrypted: 'false' } });
   for (const [name, { output: network }, lost] of [
     ['blue', blue, 'encrypted'],
     ['inner', inner, 'internal'],
   ] as const) {
     await api.ask(networksApi.remove, { parameters: { name }, query: {} });
-    t.match(await daemon.client('networks', 'create', name), {
+    t.match(await daemon.client('networks', 'create', name, '--opt', 'encrypted=false'), {
       stdout: /^network \w+: VNI \d+, subnet \S+, MTU \d+\n$/,
       stderr: new RegExp(
         `^warning: network "${name}" is not ${lost}, .*\\nThe network is not encrypted\\.\\n`,
@@ -85,7 +73,7 @@ netnsTest("the protection of Podman's networks", ['curl'], async (t) => {
   }
 
   await api.ask(networksApi.remove, { parameters: { name: 'blue' }, query: {} });
-  await create('blue');
+  await create('blue', { options: { encrypted: 'false' } });
   const losses = async (): Promise<string[]> =>
     (await problemsOf(daemon)).flatMap(({ check, what }) => (check === 'lost-protection' ? what : []));
   t.match(await losses(), [/"blue" is not encrypted/, /"inner" is not internal/]);

@@ -32,7 +32,7 @@ const MIXED = {
   'its use of a network counts while it is absent':
     'cluster 1 a b; create b red; wait 3; run a red box1; wait 12; cut a; restart b; rm b red',
   'workers of both versions follow an encryption in place':
-    'cluster 1 a b p y; create b red; run p red box1; run y red box2; wait 12; encrypt b red',
+    'cluster 1 a b p y; create b red encrypted=false; run p red box1; run y red box2; wait 12; encrypt b red',
   'each version applies a demotion by the other':
     'cluster 1 a b c p; create a red; create b blue; wait 12; demote a c red; demote b p blue,red',
 };
@@ -62,7 +62,33 @@ await t.test('lost encryption is reported beside a host of the previous release'
   const passedOn = 'wait 75; retire a b; restart a; wait 12; join a c';
   test.ok(await isReported(`rm a red; create a red; ${passedOn}`), 'the release has recreated the network');
   test.notOk(
-    await isReported(`rm b red; create b red; confirm b red; ${passedOn}`),
+    await isReported(`rm b red; create b red encrypted=false; confirm b red; ${passedOn}`),
     'it keeps a confirmation',
   );
 });
+
+await t.test(
+  'a recreated network keeps its encryption beside the previous release',
+  { skip },
+  async (test) => {
+    const [released, current] = [await loadRelease(), await loadProgram()];
+    const isEncrypted = async (steps: string): Promise<boolean | undefined> => {
+      let encrypted: boolean | undefined;
+      const failure = await runHistory(`cluster 1 a b; ${steps.replaceAll(';', '; wait 12;')}`, {
+        programOf: (host) => (host === 'a' ? released : current),
+        async inspect(world) {
+          encrypted = await world.read(
+            world.hosts[0]!,
+            ({ networks }) => networks.open.definitions.find('red')?.encrypted,
+          );
+        },
+      });
+      test.error(failure, steps);
+      return encrypted;
+    };
+
+    for (const remover of ['a', 'b'])
+      test.equal(await isEncrypted(`create b red; rm ${remover} red; create a red`), true);
+    test.equal(await isEncrypted('create a red docker=true; rm a red; create b red docker=true'), false);
+  },
+);

@@ -50,6 +50,10 @@ rootTest('an update encrypts a network of Compose and Podman', problem, async (t
     return isShown;
   };
 
+  // An earlier release has created the network of this file.
+  await docker.sh(
+    'overlayd networks create blue --subnet 10.81.0.0/16 --opt encrypted=false --label overlayd.docker=true',
+  );
   await compose('up -d');
   await podman.untilPrints('overlayd networks ls', /^blue/m);
   await podman.sh('podman network create -d overlayd blue');
@@ -73,7 +77,6 @@ rootTest('an update encrypts a network of Compose and Podman', problem, async (t
   const successor = await inspect();
   t.not(successor.id, id);
   t.has(successor, { encrypted: true, mtu: 1418 }, 'an unchanged file gets an encrypted network');
-  t.match(await docker.sh('overlayd doctor || true'), 'has kept the encryption');
   await podman.untilPrints('podman start client', 'client');
   t.notOk(await isVisible());
 });

@@ -32,6 +32,7 @@ import { openNetworks } from './open-networks.ts';
 import type { NetworkParts, OpenNetworks } from './open-networks.ts';
 import { optionOf } from './options.ts';
 import type { PassiveNetwork } from './local/passive.ts';
+import { checkSplit } from './subnets/split-routing.ts';
 
 const TOO_MANY_NETWORKS = limitFinding(
   `additional networks are ignored, because the cluster has reached the limit of ${NETWORKS_MAX}`,
@@ -117,6 +118,7 @@ export class NetworksFeature implements Feature {
       ...this.#checkEncryption(),
       ...this.losses.findings(),
       ...checkRouting(definitions.routing.refused),
+      ...checkSplit(definitions.routing.networks.map(({ value }) => value)),
       ...checkRoutes(
         this.view.list().filter(({ name }) => role.mayUse(name)),
         running.now.isKubernetes,

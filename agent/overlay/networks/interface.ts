@@ -47,6 +47,13 @@ export interface NetworkSpec {
 /** Whether Docker on this host has a network. */
 export type DockerState = NonNullable<NetworkDetail['docker']>;
 
+export interface RemovalOptions {
+  /** Without this, a network is not removed while any host has endpoints on it. */
+  readonly force: boolean;
+  /** The network was created before its whole request was known, so its successor may have less protection. */
+  readonly isProvisional?: boolean;
+}
+
 export interface Networks {
   /** The list of networks has changed. */
   readonly changed: Watchable;
@@ -68,6 +75,5 @@ export interface Networks {
    * itself.
    */
   confirmSubnets(subnets: readonly string[]): void;
-  /** Without `force`, a network is not removed while any host has endpoints on it. */
-  remove(nameOrId: string, options: { readonly force: boolean }): Promise<void>;
+  remove(nameOrId: string, options: RemovalOptions): Promise<void>;
 }

@@ -9,6 +9,7 @@ import { OverlaydError } from '../../platform/base/errors.ts';
 import { setting } from '../../platform/base/setting.ts';
 import { checkHostGateway } from './host-gateway.ts';
 import type { NetworkDefinition, NetworkSpec } from './interface.ts';
+import { matchesMtu } from './network-mtu.ts';
 import { plainLabels, withLabelOptions } from './option-labels.ts';
 import {
   NETWORK_OPTIONS,
@@ -84,18 +85,21 @@ export function checkSpec(spec: NetworkSpec, limits: SpecLimits): void {
       'OVL_KEYRING_MISSING',
       `network "${spec.name}" cannot be encrypted: this host has no keyring`,
       {
-        hint: `Close the cluster with "overlayd init --adopt", set ${setting('keyring')} on all hosts, or leave the network unencrypted.`,
+        hint: `Close the cluster with "overlayd init --adopt", set ${setting('keyring')} on all hosts, or give the network the option encrypted=false.`,
         exitCode: 2,
       },
     );
   }
 
-  const largest = limits.largestMtu(encrypted);
+  // An MTU that only encryption makes too large is lowered.
+  const largest = limits.largestMtu(false);
   if (mtu !== undefined && mtu > largest) {
     throw invalid(`mtu ${mtu} does not fit the underlay of this host; the maximum is ${largest}`);
   }
-  if (spec.subnet6 !== undefined && (mtu ?? largest) < IPV6_MTU_MIN) {
-    throw invalid(`mtu ${mtu ?? largest} is too small for IPv6; the minimum is ${IPV6_MTU_MIN}`);
+
+  const effective = Math.min(mtu ?? largest, limits.largestMtu(encrypted));
+  if (spec.subnet6 !== undefined && effective < IPV6_MTU_MIN) {
+    throw invalid(`mtu ${effective} is too small for IPv6; the minimum is ${IPV6_MTU_MIN}`);
   }
 
   if (!labelsFit(labels)) {
@@ -138,7 +142,10 @@ export function differences(spec: NetworkSpec, network: NetworkDefinition): stri
   const keys = ['subnet', 'subnet6', 'gateway', 'gateway6', 'vni', 'mtu', 'encrypted', 'internal'] as const;
   for (const key of keys) {
     const wanted = spec[key];
-    if (wanted !== undefined && wanted !== network[key]) {
+    if (wanted === undefined) continue;
+
+    const isEqual = key === 'mtu' ? matchesMtu(Number(wanted), network) : wanted === network[key];
+    if (!isEqual) {
       found.push(`${key} is ${network[key] ?? 'not set'}, not ${wanted}`);
     }
   }

@@ -1,9 +1,10 @@
 /**
- * Reads network options from labels such as `overlayd.encrypted=true`. Podman's Docker API passes a network's
+ * Reads network options from labels such as `overlayd.encrypted=false`. Podman's Docker API passes a network's
  * labels to the plugin, but drops its options. An unknown label with this prefix is an error, so that a typo
  * is not ignored.
  */
 import { withoutLabels } from '../../../proto/networks/change-times.ts';
+import { DOCKER_LABEL } from '../../../proto/networks/docker-successors.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { didYouMean } from '../../platform/config/nearest.ts';
 import { OPTION_NAMES, readOptions } from './given-options.ts';
@@ -15,11 +16,7 @@ import type { Labels } from './options.ts';
 const PREFIX = 'overlayd.';
 const OPTION_LABELS = OPTION_NAMES.map((name) => PREFIX + name);
 /** overlayd sets these itself. */
-const OWN_LABELS: ReadonlySet<string> = new Set([
-  'overlayd.managed',
-  'overlayd.docker',
-  RESERVED_GATEWAY_LABEL,
-]);
+const OWN_LABELS: ReadonlySet<string> = new Set(['overlayd.managed', DOCKER_LABEL, RESERVED_GATEWAY_LABEL]);
 
 /** Adds the options among the labels to those that were given as options. Throws OverlaydError. */
 export function withLabelOptions<T extends object>(options: T, labels: Labels): T & NetworkOptions {

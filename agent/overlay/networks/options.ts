@@ -81,8 +81,8 @@ export function onlyConfirms({ confirm, ...rest }: NetworkUpdate): boolean {
   return confirm === true && Object.values(rest).every((value) => value === undefined);
 }
 
-/** The command that encrypts a network, for the advice in messages. */
-export const encryptCommand = (name: string): string => `"overlayd networks update ${name} --encrypted"`;
+/** The command that encrypts one network or several, for the advice in messages. */
+export const encryptCommand = (names: string): string => `"overlayd networks update ${names} --encrypted"`;
 
 interface Labelled {
   readonly labels?: Labels | undefined;

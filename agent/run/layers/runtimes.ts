@@ -122,7 +122,6 @@ export async function openRuntimes(
   const plugins = features.add(
     new PluginsFeature({
       socket: config.socket,
-      stateDir: config.stateDir,
       attachments,
       podman,
       bridgeNames,

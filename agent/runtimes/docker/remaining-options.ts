@@ -1,4 +1,5 @@
 /** Finds the options that open a network, and remain after Docker has recreated it without them. */
+import { DOCKER_LABEL } from '../../../proto/networks/docker-successors.ts';
 import { timeOf } from '../../../proto/networks/change-times.ts';
 import { hlcMs } from '../../../proto/state/records/hlc.ts';
 import type { NetworkOrigin } from '../../../proto/state/values/network.ts';
@@ -12,7 +13,6 @@ import {
   optionText,
 } from '../../overlay/networks/options.ts';
 import type { NetworkRecord } from './driver/driver-store.ts';
-import { DOCKER_LABEL } from './driver/resolver.ts';
 
 /** Only the host that has created the network reports them, because any other host may only name it. */
 export function remainingOptions(

@@ -15,12 +15,10 @@ import type { Attachments } from '../attachments/interface.ts';
 import { checkInput } from '../attachments/plugin-call.ts';
 import { freeSubnet } from '../../overlay/networks/subnets/choice.ts';
 import type { PodmanNetwork } from './messages.ts';
-import type { UnencryptedNetworks } from './unencrypted.ts';
 
 export interface CreateDeps {
   readonly attachments: Pick<Attachments, 'ensureNetwork'>;
   readonly networks: Pick<Networks, 'find'>;
-  readonly unencrypted: Pick<UnencryptedNetworks, 'noteCreated'>;
   readonly rng: Rng;
 }
 
@@ -36,7 +34,6 @@ export async function createNetwork(network: PodmanNetwork, deps: CreateDeps): P
     ...spec,
     ...(isDualStack && { isDualStack }),
   });
-  if (isNew) deps.unencrypted.noteCreated(spec);
   // netavark passes the options to `setup` and `teardown`, but not the labels.
   const options = {
     ...network.options,

@@ -4,17 +4,13 @@
  */
 import type { Route } from '../../platform/api/route.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
-import type { Finding } from '../../platform/base/findings/finding.ts';
 import type { Log } from '../../platform/base/log.ts';
-import type { Unwatch } from '../../platform/base/signal.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
-import type { LocalNetworks } from '../../overlay/networks/local/local-networks.ts';
 import type { PluginAdapter } from '../attachments/plugin-call.ts';
 import { CniAdapter } from '../cni/adapter.ts';
 import type { CniDeps } from '../cni/adapter.ts';
 import { NetavarkAdapter } from '../netavark/adapter.ts';
 import type { NetavarkDeps } from '../netavark/adapter.ts';
-import { UnencryptedNetworks } from '../netavark/unencrypted.ts';
 import type { BridgeNames } from '../podman/bridge-names.ts';
 import type { HealthWatcher } from '../podman/health-watcher.ts';
 import { pluginRoutes } from './api.ts';
@@ -22,9 +18,7 @@ import type { PluginReply, Protocol } from './api.ts';
 import { MissedCalls } from './missed-calls.ts';
 
 export type PluginsOptions = CniDeps &
-  Omit<NetavarkDeps, 'unencrypted'> & {
-    readonly networks: Pick<LocalNetworks, 'list' | 'requested'>;
-    readonly stateDir: string;
+  NetavarkDeps & {
     /** The admin socket. */
     readonly socket: string;
     readonly podman: Pick<HealthWatcher, 'attachmentsChanged'>;
@@ -37,19 +31,13 @@ export class PluginsFeature implements Feature {
   readonly #options: PluginsOptions;
   readonly #adapters: Readonly<Record<Protocol, PluginAdapter> & { cni: CniAdapter }>;
   readonly #missed: MissedCalls;
-  readonly #unencrypted: UnencryptedNetworks;
-  readonly #unwatch: Unwatch;
 
   constructor(options: PluginsOptions) {
     this.#options = options;
 
-    const unencrypted = new UnencryptedNetworks(options.stateDir, options.networks, options.log);
-    this.#unencrypted = unencrypted;
-    this.#unwatch = options.networks.requested.watch((spec) => unencrypted.noteRequested(spec));
-
     this.#adapters = {
       cni: new CniAdapter(options),
-      netavark: new NetavarkAdapter({ ...options, unencrypted }),
+      netavark: new NetavarkAdapter(options),
     };
 
     this.#missed = new MissedCalls(options.socket, (...call) => this.#applyMissed(...call), options.log);
@@ -67,12 +55,7 @@ export class PluginsFeature implements Feature {
     return this.#dispatch(this.#adapters[protocol], call);
   }
 
-  findings(): Finding[] {
-    return this.#unencrypted.findings();
-  }
-
   close(): Promise<void> {
-    this.#unwatch();
     return this.#missed.close();
   }
 

@@ -49,6 +49,7 @@ void tap.test('the settings that overlayd takes over', async (t) => {
     internal: true,
   });
   t.strictSame(specOf(networkOf('back', { driver_opts: { encrypted: 'false' } })), {
+    encrypted: false,
     name: 'shop_back',
     internal: false,
   });

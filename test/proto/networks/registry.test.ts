@@ -2,7 +2,12 @@ import t from 'tap';
 import { array, assert, boolean, nat, property, record } from 'fast-check';
 import { GONE_KEEP_MS, GONE_MAX, NETWORKS_MAX, NetworkRegistry } from '../../../proto/networks/registry.ts';
 import { confirmationLabels, expectedProtections } from '../../../proto/networks/fixed-protections.ts';
-import { distinctLabels, lastProtections, supersedes } from '../../../proto/networks/last-protection.ts';
+import {
+  distinctLabels,
+  lastProtections,
+  supersedes,
+  withFixedLabels,
+} from '../../../proto/networks/last-protection.ts';
 import type { GoneNetwork } from '../../../proto/state/values/network-gone.ts';
 import { RepublishPlanner } from '../../../proto/networks/republish-planner.ts';
 import { withMissedUpdates } from '../../../proto/networks/successors.ts';
@@ -163,18 +168,16 @@ void t.test('a removal without the fixed protections gets them, and keeps its op
   const registry = new NetworkRegistry({ made: [encrypted], gone: [] });
   const last = () => lastProtections(registry.gone.values(), 'net1');
   registry.remove(idOf(1), old, NOW);
-  test.strictSame(last(), [{ ...old.protection, labels: { ...labels, 'overlayd.was': 'encrypted' } }]);
+  const fixed = { 'overlayd.was': 'encrypted', 'overlayd.was-updated': 'encrypted' };
+  test.strictSame(last(), [{ ...old.protection, labels: { ...labels, ...fixed } }]);
   test.ok(supersedes(last()[0], old.protection), 'that version wins');
   test.notOk(registry.remove(idOf(1), old, NOW), 'the first version changes nothing');
 
-  const confirmed = {
-    ...last()[0]!,
-    labels: { ...last()[0]!.labels, ...confirmationLabels(last()[0]!.labels) },
-  };
+  const confirmed = withFixedLabels(last()[0]!, confirmationLabels(last()[0]!.labels));
   test.ok(supersedes(confirmed, last()[0]), 'a confirmation wins too');
   registry.remove(idOf(1), { ...bare, protection: confirmed }, NOW);
-  registry.remove(idOf(1), { ...bare, protection: { ...old.protection, revision: 1 } }, NOW);
-  test.strictSame(last(), [{ ...confirmed, revision: 1 }], 'a later revision keeps both labels');
+  registry.remove(idOf(1), { ...bare, protection: { ...old.protection, revision: 2 } }, NOW);
+  test.strictSame(last(), [{ ...confirmed, revision: 2 }], 'a later revision keeps both labels');
 
   registry.merge({ ...network(2), name: 'net1', encrypted: true });
   registry.remove(idOf(2), bare, NOW);

@@ -6,10 +6,10 @@
 import { z } from 'zod';
 import { timeOf } from '../../../../proto/networks/change-times.ts';
 import type { Merge } from '../../../../proto/networks/keeper.ts';
-import { ENCRYPTED_LABEL } from '../../../../proto/networks/option-merge.ts';
 import { TIMED_OPTIONS } from '../../../../proto/networks/options.ts';
 import { losesOption } from '../../../../proto/networks/protections.ts';
 import { NETWORKS_MAX } from '../../../../proto/networks/registry.ts';
+import type { MadeNetwork } from '../../../../proto/state/values/network.ts';
 import { limited, logFinding } from '../../../platform/base/findings/finding.ts';
 import type { Finding } from '../../../platform/base/findings/finding.ts';
 import type { Log } from '../../../platform/base/log.ts';
@@ -18,7 +18,6 @@ import { StateFile, listUnder } from '../../../platform/store/state-file.ts';
 import type { StateFormat } from '../../../platform/store/state-file.ts';
 import type { NetworkDefinitions } from '../definitions/definitions.ts';
 import { DEFAULT_WORD, NETWORK_OPTIONS, defaultText, encryptCommand, optionOf } from '../options.ts';
-import type { Labels } from '../options.ts';
 import { recreation } from '../subnets/route-overlaps.ts';
 
 const KEYS = [...TIMED_OPTIONS, 'encrypted'] as const;
@@ -101,7 +100,7 @@ export class InheritanceReport {
   /** Undefined if the network was removed, or if any host has changed the option since. */
   #nameIfCurrent({ id, key, value, merge }: Entry): string | undefined {
     const network = this.#definitions.resolve(id)?.made;
-    if (network === undefined || valueTextOf(network.made.labels, key) !== value) return undefined;
+    if (network === undefined || valueTextOf(network, key) !== value) return undefined;
 
     if (merge === undefined || key === 'encrypted') return network.name;
     return merge.atMs === timeOf(network.made.labels, key) ? network.name : undefined;
@@ -113,25 +112,35 @@ export class InheritanceReport {
   }
 }
 
-function valueTextOf(labels: Labels, key: Entry['key']): string {
-  const value = key === 'encrypted' ? labels[ENCRYPTED_LABEL] : optionOf({ labels }, key);
+function valueTextOf({ encrypted, made }: MadeNetwork, key: Entry['key']): string {
+  const value = key === 'encrypted' ? encrypted : optionOf(made, key);
   return `${value ?? DEFAULT_WORD}`;
 }
 
 /** After a merge of updates, an operator has set each value, so only a weaker one is reported. */
-function entriesOfMerge({ kind, before: { made: before }, after: { made: after } }: Merge): Entry[] {
+function entriesOfMerge({ kind, before, after }: Merge): Entry[] {
   return TIMED_OPTIONS.flatMap((key) => {
-    const former = valueTextOf(before.labels, key);
-    const value = valueTextOf(after.labels, key);
-    const isWeaker = losesOption(before.labels, after.labels, key);
+    const former = valueTextOf(before, key);
+    const value = valueTextOf(after, key);
+    const isWeaker = losesOption(before.made.labels, after.made.labels, key);
     const isReported = kind === 'updates' ? isWeaker : former !== value;
     if (!isReported) return [];
 
-    return { id: after.id, key, former, value, merge: { kind, atMs: timeOf(after.labels, key) } };
+    const { id, labels } = after.made;
+    return { id, key, former, value, merge: { kind, atMs: timeOf(labels, key) } };
   });
 }
 
 function findingOf(name: string, { key, former, value, merge }: Entry): Finding {
+  if (key === 'encrypted' && value === 'false') {
+    return {
+      check: 'network',
+      severity: 'info',
+      what: `network "${name}" is unencrypted, like the removed network of that name`,
+      cure: `To encrypt it, run ${encryptCommand(name)}. If it must stay unencrypted, give it the option encrypted=false where it is created, such as driver_opts in a Compose file.`,
+    };
+  }
+
   if (key === 'encrypted') {
     return {
       check: 'network',

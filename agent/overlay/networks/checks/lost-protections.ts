@@ -30,7 +30,7 @@ import {
 import { createCommand } from '../own-role.ts';
 import { recreation } from '../subnets/route-overlaps.ts';
 
-/** Docker's driver replaces a new network after reading Docker's labels, which may turn encryption on. */
+/** Docker's driver replaces a new network after reading Docker's labels, which may add a protection. */
 const LOG_DELAY_MS = 3_000;
 
 type Definitions = Pick<NetworkDefinitions, 'list' | 'predecessors' | 'resolved'>;

@@ -42,7 +42,8 @@ export function createCommand(context: CliContext): Command {
     'overlayd networks create blue',
     'overlayd networks create blue --subnet 10.50.0.0/16 --gateway 10.50.0.1',
     'overlayd networks create blue --subnet 10.50.0.0/16 --subnet fd50::/64',
-    'overlayd networks create blue --encrypted --policy audit --label team=web',
+    'overlayd networks create blue --policy audit --label team=web',
+    'overlayd networks create fast --opt encrypted=false    for a trusted LAN',
     "overlayd networks create ci --allow-out 'dns:git.example.com:443'",
   ])
     .argument('<NAME>', 'name of the network, the same on every host')
@@ -63,13 +64,13 @@ export function createCommand(context: CliContext): Command {
       '--mtu <N>',
       "MTU of the network's interfaces (default: the largest that fits this host's underlay)",
     )
-    .option('--encrypted', 'encrypt traffic between hosts; needs a closed cluster or a keyring')
+    .option('--encrypted', 'encrypt traffic between hosts, even after "overlayd init --unencrypted"')
     .option('--internal', 'internal network without external connectivity')
     .addOption(new Option('--label <KEY=VALUE>', 'a label; repeatable').argParser(collect))
     .addOption(
       new Option(
         '--opt <KEY=VALUE>',
-        "network option. encrypted, encrypted=false: overrides the cluster's default; " +
+        'network option. encrypted=false: traffic between hosts is not encrypted; ' +
           CLI_CHOICES.map(({ text, help }) => `${text}: ${help}`).join('; '),
       ).argParser(collect),
     );

@@ -27,7 +27,7 @@ import type { Opt, OptionFlags } from './option-flags.ts';
 const OPTION_CHOICES = UPDATABLE_KEYS.map((key) => optionText(key, updateChoices(key).join('|')));
 const CHOICES = `${OPTION_CHOICES.join(', ')} or encrypted`;
 const ENCRYPTION_NOTE =
-  'If a Compose file, script or manifest sets encrypted=false for this network, change it to true.\n';
+  'If a Compose file, script or manifest sets encrypted=false for this network, remove that option.\n';
 /** Scripts parse the result, so the other options appear only where they are used. */
 const ALWAYS_SHOWN: readonly OptionKey[] = ['mesh', 'routed', 'guard', 'policy'];
 
@@ -39,35 +39,45 @@ interface UpdateFlags extends OptionFlags {
 export function updateCommand(context: CliContext): Command {
   const update = clientVerb(
     'update',
-    'change options of a network on all hosts; its containers keep running',
+    'change options of networks on all hosts; their containers keep running',
     [
       'overlayd networks update blue --opt mesh',
       'overlayd networks update blue --opt routed=false --opt guard=strict',
       'overlayd networks update blue --policy audit',
-      'overlayd networks update blue --encrypted',
+      'overlayd networks update front back --encrypted',
       'overlayd networks update mail --opt egress-via=internet@server',
       "overlayd networks update ci --allow-out 'dns:*.example.org:443'",
     ],
   )
-    .argument('<NETWORK>', 'name or ID of the network')
+    .argument('<NETWORK...>', 'names or IDs of networks; routed ones must be encrypted together')
     .addOption(new Option('--opt <KEY=VALUE>', `${CHOICES}; repeatable`).argParser(collect));
 
   return withOptionFlags(update)
     .option('--encrypted', 'encrypt traffic between hosts from now on; this cannot be undone')
     .option('--confirm', 'accept that the network lacks a protection of a removed one, such as encryption')
-    .action(async (name: string, _: unknown, command: Command) => {
+    .action(async (names: string[], _: unknown, command: Command) => {
       const options: ClientOptions & UpdateFlags = command.optsWithGlobals();
       const body = updateOf(options);
-      const network = await withClient(options.socket, (client) =>
-        client.ask(networksApi.update, { parameters: { name }, body }),
+      const isSingle = names.length === 1;
+      const networks = await withClient(options.socket, async (client) =>
+        isSingle
+          ? [await client.ask(networksApi.update, { parameters: { name: names[0]! }, body })]
+          : client.ask(networksApi.updateSeveral, { body: { networks: names, update: body } }),
       );
 
-      for (const warning of network.warnings ?? []) context.err(`warning: ${printable(warning)}\n`);
-      if (options.output === 'json') return printJson(context, network);
+      for (const network of networks) {
+        const name = printable(network.name);
+        const subject = isSingle ? '' : `${name}: `;
+        for (const warning of network.warnings ?? [])
+          context.err(`warning: ${subject}${printable(warning)}\n`);
+        if (options.output === 'json') continue;
 
-      context.out(`network ${printable(network.name)}: ${shownValues(network, body).join(', ')}\n`);
-      if (body.encrypted && network.changed) context.err(ENCRYPTION_NOTE);
-      if (body.allowOut ?? body.policy) context.err(outboundNote(network));
+        context.out(`network ${name}: ${shownValues(network, body).join(', ')}\n`);
+        if (body.allowOut ?? body.policy) context.err(outboundNote(network));
+      }
+
+      if (options.output === 'json') printJson(context, isSingle ? networks[0] : networks);
+      else if (body.encrypted && networks.some(({ changed }) => changed)) context.err(ENCRYPTION_NOTE);
     });
 }
 

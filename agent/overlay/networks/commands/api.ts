@@ -1,5 +1,6 @@
 /** The admin API's routes for networks and for the forwarding table. */
 import { z } from 'zod';
+import { NETWORKS_MAX } from '../../../../proto/networks/registry.ts';
 import { defineRoute, named, route } from '../../../platform/api/route.ts';
 import { sortBy } from '../../../platform/base/sort-by.ts';
 import type { Route } from '../../../platform/api/route.ts';
@@ -58,6 +59,19 @@ export const networksApi = {
     parameters,
     body: named('NetworkUpdate', networkUpdateSchema),
   }),
+  updateSeveral: defineRoute({
+    method: 'POST',
+    path: '/v1/network-updates',
+    summary: 'Give several networks the same update. If one network refuses it, none is changed',
+    response: z.array(networkDetailSchema),
+    body: named(
+      'NetworksUpdate',
+      z.strictObject({
+        networks: z.array(z.string()).min(1).max(NETWORKS_MAX).describe('Names or IDs of the networks'),
+        update: networkUpdateSchema,
+      }),
+    ),
+  }),
   remove: defineRoute({
     method: 'DELETE',
     path: '/v1/networks/:name',
@@ -99,7 +113,7 @@ export interface NetworkCommands {
   examine(network: NetworkDetail): Promise<NetworkDetail>;
   /** All commands throw OverlaydError if the definition is invalid or the network is in use. */
   create(spec: NetworkSpec, allowOut?: readonly string[]): Promise<NetworkDetail>;
-  update(nameOrId: string, update: NetworkUpdate): Promise<NetworkDetail>;
+  update(namesOrIds: readonly string[], update: NetworkUpdate): Promise<NetworkDetail[]>;
   remove(nameOrId: string, force: boolean): Promise<NetworkRemoval>;
   /** Creates a TAP for the whole network on this host. Without `tap`, its name is derived from the VNI. */
   attach(nameOrId: string, tap: string | undefined): Promise<NetworkDetail>;
@@ -119,8 +133,15 @@ export function networkRoutes(networks: NetworkCommands): Route[] {
       networks.examine(knownNetwork(networks, name)),
     ),
     route(networksApi.create, ({ body: { allowOut, ...body } }) => networks.create(specOf(body), allowOut)),
-    route(networksApi.update, ({ parameters: { name = '' }, body }) =>
-      networks.update(expandId(networks, name), body),
+    route(networksApi.update, async ({ parameters: { name = '' }, body }) => {
+      const [network] = await networks.update([expandId(networks, name)], body);
+      return network!;
+    }),
+    route(networksApi.updateSeveral, ({ body }) =>
+      networks.update(
+        body.networks.map((name) => expandId(networks, name)),
+        body.update,
+      ),
     ),
     route(networksApi.remove, ({ parameters: { name = '' }, query: { force } }) =>
       networks.remove(expandId(networks, name), isTrue('force', force)),

@@ -21,13 +21,13 @@ export class NetworkRemover {
   }
 
   /** `counts` only makes the result and the refusal exact. The records decide. */
-  remove(nameOrId: string, force: boolean, counts?: EndpointCounts): NetworkRemoval {
+  remove(nameOrId: string, force: boolean, counts?: EndpointCounts, isProvisional = false): NetworkRemoval {
     const { keeper, log, timer } = this.#context;
     const network = this.check(nameOrId, force, counts);
     const { name } = network.value;
     const cut = withCounts(this.#uses.usersOf(network), counts);
 
-    keeper.remove(monotonicMs(), [network.id, ...network.aliases], name);
+    keeper.remove(monotonicMs(), [network.id, ...network.aliases], name, isProvisional);
     log.info({ network: name, vni: network.value.vni }, 'network removed');
     timer.afterCommand();
     return { name, id: network.id, cut };

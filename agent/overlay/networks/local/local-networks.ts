@@ -20,7 +20,7 @@ import { definitionOf } from '../definitions/definition-of.ts';
 import type { EndpointCounts } from '../definitions/uses.ts';
 import type { StoredTap, AttachedFile } from './attached-file.ts';
 import type { TapPorts } from './tap-ports.ts';
-import type { NetworkDefinition, Networks, NetworkSpec } from '../interface.ts';
+import type { NetworkDefinition, Networks, NetworkSpec, RemovalOptions } from '../interface.ts';
 import type { JoinedNetwork, JoinedNetworks } from './joined.ts';
 import { optionOf, refuseSharedTap } from '../options.ts';
 import type { OwnRole } from '../own-role.ts';
@@ -64,8 +64,6 @@ const CLUSTER_CHANGES = 'following';
 export class LocalNetworks implements Networks {
   readonly changed: Watchable;
   readonly role: OwnRole;
-  /** A request has created a network, or has matched an existing one. */
-  readonly requested = new Signal<NetworkSpec>();
   /** The operator has removed the TAP of the network with this ID. */
   readonly detached = new Signal<string>();
   /** Why this host cannot be attached to its permanent network. */
@@ -149,19 +147,22 @@ export class LocalNetworks implements Networks {
   }
 
   async create(spec: NetworkSpec, beforeStoring?: () => void): Promise<NetworkDefinition> {
-    const network = this.#options.definitions.creation.create(spec, beforeStoring);
-    this.requested.emit(spec);
-    return network;
+    return this.#options.definitions.creation.create(spec, beforeStoring);
   }
 
-  async remove(nameOrId: string, { force }: { readonly force: boolean }): Promise<void> {
-    await this.removeNetwork(nameOrId, force);
+  async remove(nameOrId: string, { force, isProvisional }: RemovalOptions): Promise<void> {
+    await this.removeNetwork(nameOrId, force, undefined, isProvisional);
   }
 
-  async removeNetwork(nameOrId: string, force: boolean, counts?: EndpointCounts): Promise<NetworkRemoval> {
+  async removeNetwork(
+    nameOrId: string,
+    force: boolean,
+    counts?: EndpointCounts,
+    isProvisional?: boolean,
+  ): Promise<NetworkRemoval> {
     // The check for endpoints reads this host's announcement, which can be a second old.
     this.#options.joined.announce();
-    const removal = this.#options.definitions.removal.remove(nameOrId, force, counts);
+    const removal = this.#options.definitions.removal.remove(nameOrId, force, counts, isProvisional);
     await this.#followAll();
     return removal;
   }

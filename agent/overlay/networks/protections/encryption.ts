@@ -1,14 +1,10 @@
-/** Decides whether an existing network can be encrypted, and lets its successor inherit the encryption. */
-import { ENCRYPTED_LABEL } from '../../../../proto/networks/option-merge.ts';
+/** Decides whether a new network is encrypted, and whether an existing one can be. */
+import { WAS_UNENCRYPTED_LABEL, isOfDocker } from '../../../../proto/networks/docker-successors.ts';
+import { expectedProtections, hadEncryption } from '../../../../proto/networks/fixed-protections.ts';
 import { OverlaydError } from '../../../platform/base/errors.ts';
-import { ENCRYPTION_BYTES } from '../../../platform/config/underlay.ts';
 import type { NetworkDefinition, NetworkSpec } from '../interface.ts';
 import { IPV6_MTU_MIN } from '../network-spec.ts';
-import { optionOf } from '../options.ts';
-import type { NetworkUpdate } from '../options.ts';
-import type { Routing } from '../subnets/routing.ts';
-
-const MARK = { [ENCRYPTED_LABEL]: 'true' };
+import type { Labels } from '../options.ts';
 
 export function encryptionObstacle(name: string, obstacle: string, hint: string): OverlaydError {
   return new OverlaydError('OVL_ENCRYPTION_OBSTACLE', `network "${name}" cannot be encrypted: ${obstacle}`, {
@@ -16,47 +12,26 @@ export function encryptionObstacle(name: string, obstacle: string, hint: string)
   });
 }
 
-/**
- * The MTU of a network once it is encrypted. `largest` is the limit of this host. Other hosts may have a
- * wider underlay, so the MTU falls by no more than the overhead.
- */
-export function encryptedMtu(mtu: number, largest: number): number {
-  return Math.min(mtu, Math.max(largest, mtu - ENCRYPTION_BYTES));
-}
+/** Throws OverlaydError if the network would lose IPv6 with this MTU. */
+export function checkEncryption(network: NetworkDefinition, mtu: number): void {
+  if (network.subnet6 === undefined || mtu >= IPV6_MTU_MIN) return;
 
-/** Throws OverlaydError if the network would lose IPv6 with this MTU, or its routes to other networks. */
-export function checkEncryption(
-  network: NetworkDefinition,
-  mtu: number,
-  update: NetworkUpdate,
-  routing: Routing,
-): void {
-  if (network.subnet6 !== undefined && mtu < IPV6_MTU_MIN) {
-    const obstacle = `its MTU would fall to ${mtu}, and IPv6 needs ${IPV6_MTU_MIN}`;
-    throw encryptionObstacle(network.name, obstacle, "Raise the underlay's MTU.");
-  }
-  const others = routing.networks.filter(({ id, value }) => id !== network.id && !value.encrypted);
-  if (!(update.routed ?? optionOf(network, 'routed')) || others.length === 0) return;
-  throw encryptionObstacle(
-    network.name,
-    `it would lose its routes to the unencrypted networks ${others.map(({ value }) => value.name).join(', ')}`,
-    'Add --opt routed=false, encrypt those networks too, and then turn routing on again.',
-  );
+  const obstacle = `its MTU would fall to ${mtu}, and IPv6 needs ${IPV6_MTU_MIN}`;
+  throw encryptionObstacle(network.name, obstacle, "Raise the underlay's MTU.");
 }
 
 /**
- * The request for a network whose predecessor was encrypted by an update. A request for no encryption wins,
- * unless it is a runtime's copy, which may have missed the update. Throws OverlaydError.
+ * The setting that a new network takes from the removed networks of its name, if they decide it. `last` has
+ * the labels of those that were removed last, and `all` those of all known ones.
  */
-export function withInheritedEncryption(spec: NetworkSpec, largest: number): NetworkSpec {
-  const { name, encrypted, mtu, isRestored = false } = spec;
-  if (encrypted === false && !isRestored) return spec;
-  const next = { ...spec, encrypted: true, labels: { ...spec.labels, ...MARK } };
-  if (mtu === undefined || mtu <= largest) return next;
-  if (isRestored) return { ...next, mtu: largest };
-  throw new OverlaydError(
-    'OVL_NETWORK_INVALID',
-    `network "${name}" keeps the encryption of the removed network of that name, so mtu ${mtu} does not fit`,
-    { hint: `Omit the MTU, or use at most ${largest}.`, exitCode: 2 },
-  );
+export function inheritedEncryption(
+  { encrypted, isRestored, labels }: NetworkSpec,
+  { last, all }: Record<'last' | 'all', readonly Labels[]>,
+): boolean | undefined {
+  // A runtime's copy may have missed an update.
+  if (isRestored === true) return hadEncryption(last) || undefined;
+  if (encrypted !== undefined) return undefined;
+
+  if (expectedProtections(all).includes('encrypted')) return true;
+  return isOfDocker(labels) && last.some((each) => WAS_UNENCRYPTED_LABEL in each) ? false : undefined;
 }

@@ -1,6 +1,6 @@
 /**
  * Gives a new network the inherited options of the last removed network with its name, unless the request
- * names them, and the encryption that an update has set.
+ * names them. encryption.ts does the same for encryption.
  */
 import {
   rulesMarkOf,
@@ -9,7 +9,6 @@ import {
   withTime,
   withoutLabels,
 } from '../../../../proto/networks/change-times.ts';
-import { inheritsEncryption } from '../../../../proto/networks/fixed-protections.ts';
 import { optionObstacle } from '../../../../proto/networks/host-gateway.ts';
 import { INHERITED_OPTIONS, RESTORED_OPTIONS } from '../../../../proto/networks/options.ts';
 import type { InheritedOption } from '../../../../proto/networks/options.ts';
@@ -20,7 +19,6 @@ import { unmetNeed } from '../host-gateway.ts';
 import type { NetworkSpec } from '../interface.ts';
 import { NETWORK_OPTIONS, defaultText, isSet, optionLabels, optionOf, optionText } from '../options.ts';
 import type { GivenOptions, Labels } from '../options.ts';
-import { withInheritedEncryption } from './encryption.ts';
 
 /** An option in which a new network differs from its request, or protects less than its predecessor. */
 export interface OptionChange {
@@ -36,11 +34,9 @@ export interface OptionChange {
  * and `all` those of all known predecessors. Throws OverlaydError.
  */
 export function inherit(
-  spec: NetworkSpec,
+  request: NetworkSpec,
   { last, all }: Record<'last' | 'all', readonly Labels[]>,
-  largestEncryptedMtu: number,
 ): { readonly request: NetworkSpec; readonly changes: readonly OptionChange[] } {
-  const request = inheritsEncryption(all) ? withInheritedEncryption(spec, largestEncryptedMtu) : spec;
   const { name, labels: given = {}, isRestored = false } = request;
   const unnamed = INHERITED_OPTIONS.filter((key) => isRestored || !(NETWORK_OPTIONS[key].label in given));
 
@@ -55,7 +51,6 @@ export function inherit(
     Object.assign(options, { [key]: value });
     if (strictest !== given) changes.push({ key, former: `${former}`, value: `${value}` });
   }
-  if (request.encrypted !== spec.encrypted) changes.push({ key: 'encrypted', former: 'true', value: 'true' });
 
   const isUnguarded = options.policy !== 'off' && options.guard === 'off';
   if (isUnguarded && !isRestored) {

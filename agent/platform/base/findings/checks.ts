@@ -144,10 +144,6 @@ export const CHECKS = {
   token: ['A token no longer admits hosts, or expires soon.', '../guides/hosts.md#autoscaling'],
   tun: ['overlayd cannot open `/dev/net/tun`.'],
   unchecked: ['The doctor could not check every host or container.'],
-  'unencrypted-network': [
-    'Podman created an unencrypted network, perhaps by mistake.',
-    'podman.md#encrypted-networks',
-  ],
   unit: ['systemd fails to start the service before the daemon runs.'],
   version: [
     'This host or another one is refused, because its version of overlayd is too old.',

@@ -17,6 +17,7 @@ import { removeEndpointCopies } from './endpoint-copies.ts';
 import { moveMachines } from './machines.ts';
 import { MigratedFiles } from './migrated-files.ts';
 import type { MigrationLog } from './migrated-files.ts';
+import { removePodmanWarnings } from './podman-warnings.ts';
 import { endRangeLeases } from './range-leases.ts';
 
 interface Migration {
@@ -32,6 +33,7 @@ const MIGRATIONS: readonly Migration[] = [
   { format: 2, run: moveMachines },
   { format: 2, run: moveContainerWorkloads },
   { format: 2, run: endRangeLeases },
+  { format: 2, run: removePodmanWarnings },
 ];
 
 /** Call it with the directory's lock, before any other file is used. Throws OverlaydError. */

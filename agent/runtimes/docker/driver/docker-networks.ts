@@ -7,6 +7,7 @@
  * it after its last.
  */
 import { setTimeout as pause } from 'node:timers/promises';
+import { DOCKER_LABEL } from '../../../../proto/networks/docker-successors.ts';
 import { addressOf } from '../../../../proto/prefix.ts';
 import { OverlaydError } from '../../../platform/base/errors.ts';
 import { setting } from '../../../platform/base/setting.ts';
@@ -18,7 +19,6 @@ import { ADDRESS_SPACES, spaceOf } from './ipam-driver.ts';
 import type { IpamDriver } from './ipam-driver.ts';
 import type { PoolData } from './messages.ts';
 import { readOptions } from '../../../overlay/networks/given-options.ts';
-import { DOCKER_LABEL } from './resolver.ts';
 import type { Resolver } from './resolver.ts';
 
 const GENERIC = 'com.docker.network.generic';

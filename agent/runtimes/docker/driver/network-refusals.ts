@@ -12,6 +12,7 @@ import {
   subnetOf,
 } from '../../../overlay/networks/host-gateway.ts';
 import type { NetworkDefinition } from '../../../overlay/networks/interface.ts';
+import { matchesMtu } from '../../../overlay/networks/network-mtu.ts';
 import {
   NETWORK_OPTIONS,
   OPTION_KEYS,
@@ -49,7 +50,7 @@ export function refuseDifferences(
   };
 
   compare('VNI', options.vni, there.vni);
-  compare('MTU', options.mtu, there.mtu);
+  if (options.mtu !== undefined && !matchesMtu(options.mtu, there)) compare('MTU', options.mtu, there.mtu);
 
   for (const key of OPTION_KEYS) {
     const asked = options[key];

@@ -17,6 +17,8 @@
  * Each network is resolved once at a time; other callers wait for the result.
  */
 import { setTimeout as pause } from 'node:timers/promises';
+import { DOCKER_LABEL } from '../../../../proto/networks/docker-successors.ts';
+import { ENCRYPTED_LABEL } from '../../../../proto/networks/option-merge.ts';
 import { addressOf, firstAddress } from '../../../../proto/prefix.ts';
 import { ipFamily } from '../../../platform/config/address.ts';
 import { OverlaydError } from '../../../platform/base/errors.ts';
@@ -45,8 +47,6 @@ import { freeSubnet } from '../../../overlay/networks/subnets/choice.ts';
 
 /** Docker stores the network milliseconds after our answer. */
 const LOOKS_MS = [1, 5, 20, 100, 500, 2000] as const;
-/** Marks networks that were created for Docker and are removed with the last Docker that has them. */
-export const DOCKER_LABEL = 'overlayd.docker';
 /** Marks the Docker networks that the mirror has created. */
 export const MANAGED_LABEL = 'overlayd.managed';
 
@@ -323,7 +323,7 @@ export class Resolver {
     // The removal fails if another host already has containers on the network. The differences are then
     // refused.
     if (overlay !== undefined && this.#provisional.delete(overlay.id) && hasMore)
-      await networks.remove(overlay.id, { force: false }).catch(() => undefined);
+      await networks.remove(overlay.id, { force: false, isProvisional: true }).catch(() => undefined);
     const there = overlay && networks.find(overlay.id);
     if (there !== undefined && hasMore) this.checkUsable(record, there);
     if (store.networks.has(id))
@@ -337,6 +337,7 @@ export class Resolver {
     const { hostGateway, routed = isRoutedByLabel(record) || undefined } = given;
     const labels = {
       [DOCKER_LABEL]: 'true',
+      ...(options.encrypted === false && overlay?.encrypted !== true && { [ENCRYPTED_LABEL]: 'false' }),
       ...(hostGateway !== false && idleLabels(overlay?.idleGateway ?? plannedIdle(record))),
       ...(overlay === undefined ? requestLabels : optionLabels)({ ...given, routed }),
     };

@@ -5,6 +5,7 @@
  * Only Docker networks with MANAGED_LABEL are ever removed. Networks that Docker or Compose created on
  * another host are not mirrored, because Compose refuses a network that lacks its own labels.
  */
+import { DOCKER_LABEL } from '../../../../proto/networks/docker-successors.ts';
 import { FindingLog, limited } from '../../../platform/base/findings/finding.ts';
 import type { Finding } from '../../../platform/base/findings/finding.ts';
 import type { Log } from '../../../platform/base/log.ts';
@@ -16,7 +17,7 @@ import type { DockerApi } from '../../engine-api/api.ts';
 import type { DockerNetwork } from '../../engine-api/schemas.ts';
 import { networkLine } from '../command-line.ts';
 import { isDriver } from '../driver/deps.ts';
-import { DOCKER_LABEL, MANAGED_LABEL } from '../driver/resolver.ts';
+import { MANAGED_LABEL } from '../driver/resolver.ts';
 
 const LISTING_MS = 10_000;
 

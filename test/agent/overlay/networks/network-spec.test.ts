@@ -54,7 +54,7 @@ void t.test('what can never be is refused, with the reason', async (test) => {
   ];
   for (const [spec, expected] of cases) test.match(refusal(spec), expected, JSON.stringify(spec));
   test.equal(refusal({ name: 'blue', encrypted: true }, true), '');
-  test.match(refusal({ name: 'blue', encrypted: true, mtu: 1_450 }, true), /the maximum is 1418/);
+  test.match(refusal({ name: 'blue', encrypted: true, mtu: 1_451 }, true), /the maximum is 1450/);
 });
 
 void t.test('the schema refuses by name', async (test) => {

@@ -23,6 +23,7 @@ import { keyringRoutes } from '../../../../agent/cluster/keyring/api.ts';
 import type { KeyringCommands } from '../../../../agent/cluster/keyring/api.ts';
 import { fdbRoutes, knownNetwork, networkRoutes } from '../../../../agent/overlay/networks/commands/api.ts';
 import type { NetworkCommands } from '../../../../agent/overlay/networks/commands/api.ts';
+import type { NetworkUpdate } from '../../../../agent/overlay/networks/options.ts';
 import type { FdbEntry } from '../../../../agent/overlay/networks/schemas.ts';
 import { definitionsApi } from '../../../../agent/commands/definitions-api.ts';
 import { portsApi, portsRoutes, servicePortRoutes } from '../../../../agent/overlay/ports/api.ts';
@@ -76,7 +77,7 @@ interface FakeNetworks extends Pick<Addresses, 'ranges' | 'collisions' | 'reclai
   networks: NetworkCommands['list'];
   network: NetworkCommands['find'];
   networkCreate: NetworkCommands['create'];
-  networkUpdate: NetworkCommands['update'];
+  networkUpdate(name: string, update: NetworkUpdate): Promise<NetworkDetail>;
   networkRemove: NetworkCommands['remove'];
   networkAttach: NetworkCommands['attach'];
   networkDetach: NetworkCommands['detach'];
@@ -103,7 +104,7 @@ export function routesOf(view: FakeView, flows = fakeFlows([])): Route[] {
     list: () => view.networks(),
     find: (name) => view.network(name),
     create: (spec) => view.networkCreate(spec),
-    update: (name, update) => view.networkUpdate(name, update),
+    update: (names, update) => Promise.all(names.map((name) => view.networkUpdate(name, update))),
     remove: (name, force) => view.networkRemove(name, force),
     attach: (name, tap) => view.networkAttach(name, tap),
     detach: (name, force) => view.networkDetach(name, force),

@@ -106,7 +106,7 @@ void t.test("Docker's copy of a network does not undo an update that its host ha
 void t.test("Podman's network keeps the mode, unless its options or labels name one", async (test) => {
   const { networks, definitions, removeWith } = await start(test);
   const ensureNetwork = async (spec: NetworkSpec) => ({ ...(await networks.create(spec)), subnets: [] });
-  const deps = { attachments: { ensureNetwork }, networks, unencrypted: { noteCreated() {} } };
+  const deps = { attachments: { ensureNetwork }, networks };
   const cases = [
     [{}, 'deny'],
     [{ options: { policy: 'off' } }, undefined],
@@ -126,8 +126,8 @@ void t.test('a lost fixed protection is reported until it is restored or confirm
   first.definitions.removal.remove('shop', false);
   first.definitions.creation.create({ name: 'other' });
   test.strictSame(first.lost(), [], 'a network with another name has lost nothing');
-  const successor = first.definitions.creation.create({ name: 'shop' });
-  test.match(successor, { encrypted: false, internal: false }, 'the settings are not inherited');
+  const successor = first.definitions.creation.create({ name: 'shop', encrypted: false });
+  test.match(successor, { internal: false }, 'the setting is not inherited');
   test.strictSame(successor.labels, {});
   const all = ['is not encrypted', 'is not internal', 'lets the hosts be its gateway'].map(
     (what) => `network "shop" ${what}`,
@@ -144,20 +144,20 @@ void t.test('a lost fixed protection is reported until it is restored or confirm
     return lost();
   };
   test.strictSame(lost(), all, 'a restart keeps the findings');
-  test.strictSame(recreate({}), all, 'another removal keeps the findings');
+  test.strictSame(recreate({ encrypted: false }), all, 'another removal keeps the findings');
   test.strictSame(recreate(fixed), []);
-  test.strictSame(recreate({ encrypted: true }), all.slice(1));
+  test.strictSame(recreate({}), all.slice(1), 'encryption is inherited');
   definitions.updates.apply('shop', { policy: 'audit' });
   test.strictSame(lost(), all.slice(1), 'another update confirms nothing');
   definitions.updates.apply('shop', { confirm: true });
   test.strictSame(lost(), []);
-  test.strictSame(recreate({}), all.slice(0, 1), 'only the confirmed losses are forgotten');
+  test.strictSame(recreate({ encrypted: false }), all.slice(0, 1), 'only the confirmed losses are forgotten');
 });
 
 void t.test("a runtime's copy whose guard=off gives way still inherits the other options", async (test) => {
   const removed = { [POLICY]: 'deny', 'overlayd.egress-via': 'internet@b' };
   const copy = { name: 'shop', isRestored: true, labels: { [GUARD]: 'off' } };
 
-  const { request } = inherit(copy, { last: [removed], all: [removed] }, 1_400);
+  const { request } = inherit(copy, { last: [removed], all: [removed] });
   test.has(optionsOf(request), { policy: 'deny', guard: undefined, egressVia: 'internet@b' });
 });
