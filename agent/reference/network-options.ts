@@ -17,9 +17,9 @@ const WARNS = 'no, with a warning';
 const OTHER_ROWS = [
   [
     '[`encrypted`](encryption.md#encrypted-networks)',
-    'traffic between hosts is encrypted',
+    'traffic between hosts is encrypted; default: on in a closed or keyring cluster; `encrypted=false` opts out',
     'yes, but never off',
-    `if an update has set it; otherwise ${WARNS}`,
+    'yes',
   ],
   ['`vni=N`', 'the VXLAN network identifier; default: a free one', 'no', 'no'],
   [
@@ -58,7 +58,7 @@ export function networkOptionsPage(): string {
     '`docker network create` and `podman network create` take these options after `--opt`. ' +
       `${code('overlayd networks create')} takes them too, but has the flags ${code('--vni')} and ${code('--mtu')}, and lacks ${missing}.`,
     table(titles, [...OPTION_KEYS.flatMap(optionRows), ...OTHER_ROWS]),
-    'Each option also works as a label of the network, such as `--label overlayd.encrypted=true`, except with the setting `docker-socket: none`. ' +
+    'Each option also works as a label of the network, such as `--label overlayd.encrypted=false`, except with the setting `docker-socket: none`. ' +
       'Creating a network that already exists succeeds if the options match.',
     'A network that is removed and created again [inherits](networks.md#what-a-new-network-inherits) the options that have "yes" in the last column. "With a warning" means that overlayd warns if the new network lacks this protection.',
     '`overlayd networks ls -o wide`, `overlayd networks inspect NAME` and the status page show the options that differ from their defaults.',

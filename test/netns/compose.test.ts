@@ -355,7 +355,11 @@ rootTest('overlayd compose', testbedProblem()?.message ?? composeProblem(), asyn
 networks:
   back: { driver: overlay, attachable: true, ${settings} }
 `;
-    const shell = shellWith(first, NEWEST_COMPOSE, stack('ipam: { config: [{ subnet: 10.91.0.0/24 }] }'));
+    const shell = shellWith(
+      first,
+      NEWEST_COMPOSE,
+      stack("driver_opts: { encrypted: 'false' }, ipam: { config: [{ subnet: 10.91.0.0/24 }] }"),
+    );
     const create = async (): Promise<unknown> =>
       shell.must(printed((await shell.must('overlayd compose')).stderr, /does not exist.*Create it: (.*)/));
     t.match((await generate(shell)).networks, [{ name: 'shop_back', create: /^overlayd networks create/ }]);

@@ -53,7 +53,7 @@ for (const mode of withSoak(['on'], ['off'])) {
       return daemon;
     };
     const [first, second, third] = await Promise.all([start(near), start(far), start(ingress)]);
-    await createNetwork(first, 'blue', 81, 'mesh');
+    await createNetwork(first, 'blue', 81, 'mesh', 'encrypted=false');
     const { vni } = await first.json<{ vni: number }>('networks', 'inspect', 'blue');
     const client = await attach(first, 'client', 'blue');
     const server = await attach(second, 'server', 'blue', { service: 'web', ...echoPublishedAs(MESH_PORT) });

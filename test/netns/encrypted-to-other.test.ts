@@ -7,11 +7,13 @@ import { join } from 'node:path';
 import type { Daemon, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import type { Explanation } from '../../agent/inspect/explain/schemas.ts';
+import { partition } from './closed-hosts.ts';
 import { startCluster } from './cluster.ts';
 import { netnsTest } from './guard.ts';
 import { pings } from './outside.ts';
 
 const KEY = randomBytes(32).toString('base64');
+const UNENCRYPTED = ['--opt', 'encrypted=false'];
 /** Outside all overlay networks. The second host has these addresses. */
 const OUTSIDE = ['10.99.0.1', 'fd99::1'] as const;
 
@@ -42,7 +44,11 @@ netnsTest(
       t.match(await daemon.client('networks', 'create', name, ...subnets, ...options), { status: 0 });
       return [`10.${number}.0.9`, `fd${number}::9`];
     };
+    // Only hosts that know nothing of each other's networks create routed ones of both kinds.
+    partition('add', [sender], [router]);
     const [ipv4 = '', ipv6 = ''] = await create(a, 'secret', 80, '--encrypted', '--opt', 'routed');
+    const plain = await create(b, 'plain', 81, '--opt', 'routed', ...UNENCRYPTED);
+    partition('del', [sender], [router]);
     await a.client('networks', 'attach', 'secret', '--tap', 'ov80');
     const container = sender.addContainer({ parent: 'ov80', ipv4 });
     container.ip('addr', 'add', `${ipv6}/64`, 'dev', 'eth0', 'nodad');
@@ -50,8 +56,8 @@ netnsTest(
     container.ip('route', 'add', 'default', 'via', '10.80.0.1');
     container.ip('-6', 'route', 'add', 'default', 'via', 'fd80::1');
     const targets = [
-      ...(await create(b, 'plain', 81, '--opt', 'routed')),
-      ...(await create(b, 'closed', 82)),
+      ...plain,
+      ...(await create(b, 'closed', 82, ...UNENCRYPTED)),
       ...(await create(b, 'vault', 83, '--encrypted')),
       // The network of the configuration, which has no gateway.
       '10.42.9.9',

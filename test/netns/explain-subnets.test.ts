@@ -26,7 +26,7 @@ netnsTest('an address in a subnet that no container has', ['iptables', 'ping'], 
   const at = new Terminal(host);
   const [app, job] = [addNamespace(host, 'app'), addNamespace(host, 'job')];
   await at.type(`overlayd init
-    overlayd networks create plain --subnet 10.55.0.0/16
+    overlayd networks create plain --subnet 10.55.0.0/16 --opt encrypted=false
     overlayd networks create secret --subnet 10.56.0.0/16 --encrypted
     overlayd networks create unused --subnet 10.57.0.0/16
     overlayd attach plain --netns /run/netns/${app.namespace} --name app

@@ -25,7 +25,7 @@ export interface Attached {
 
 /**
  * Creates a routed network with the subnets 10.NUMBER.0.0/16 and fdNUMBER::/64. `options` are further
- * switches of `--opt`.
+ * values of `--opt`.
  */
 export async function createNetwork(
   daemon: Daemon,
@@ -33,7 +33,9 @@ export async function createNetwork(
   number: number,
   ...options: readonly string[]
 ): Promise<void> {
-  const labels = Object.fromEntries(['routed', ...options].map((option) => [`overlayd.${option}`, 'true']));
+  const labels = Object.fromEntries(
+    ['routed', ...options].map((option) => `overlayd.${option}=true`.split('=', 2)),
+  );
   const subnets = [`10.${number}.0.0/16`, `fd${number}::/64`];
   await apiOf(daemon).ask(networksApi.create, { body: { name, subnets, labels } });
 }

@@ -77,7 +77,8 @@ netnsTest('hosts behind routers are full members', [...HOME_PROGRAMS, 'dig'], as
   );
   const [server, a, b, c] = daemons as [Daemon, Daemon, Daemon, Daemon];
   await server.client('init');
-  await createPoliced(server, 'plain', 87, 'off');
+  const subnets = ['--subnet', '10.87.0.0/16', '--subnet', 'fd87::/64'];
+  await server.json('networks', 'create', 'plain', ...subnets, '--opt', 'encrypted=false');
   for (const joined of await Promise.all([a, b, c].map((each) => joinThrough(server, each))))
     t.match(joined, { status: 0, stdout: /^This host is behind a router/m, stderr: /^$/ });
 

@@ -31,7 +31,7 @@ netnsTest('the encrypted network keeps its name against an older unencrypted one
   const adviceOf = async (daemon: Daemon): Promise<string> =>
     (await problemsOf(daemon)).flatMap(({ check, cure }) => (check === 'network' ? cure : [])).join();
 
-  const older = await apiOf(a).ask(networksApi.create, { body: { name: 'blue' } });
+  const older = await apiOf(a).ask(networksApi.create, { body: { name: 'blue', encrypted: false } });
   const newer = await apiOf(b).ask(networksApi.create, { body: { name: 'blue', encrypted: true } });
   const db = await attach(b, 'blue');
   t.match(await a.client('join', b.host.ipv4), { status: 0 });

@@ -10,11 +10,13 @@ import { until } from '../../agent/demo/process.ts';
 import { transfer } from '../../agent/demo/transfer.ts';
 import type { Explanation } from '../../agent/inspect/explain/schemas.ts';
 import { CAPTURE_PROGRAMS, Capture } from './capture.ts';
+import { partition } from './closed-hosts.ts';
 import { startCluster } from './cluster.ts';
 import type { Cluster } from './cluster.ts';
 import { netnsTest } from './guard.ts';
 import { pings } from './outside.ts';
 import { PING_WAIT } from './answers.ts';
+import { WAIT_MS } from './tokens.ts';
 
 const BYTES = 8 << 20;
 const ROUTED = ['--opt', 'routed'];
@@ -157,9 +159,22 @@ netnsTest(
     };
     const cluster = await startCluster(t, { hosts: 3, argsOf });
     const captures = await Promise.all(cluster.testbed.hosts.map((host) => Capture.start(host, 'frames')));
+    // Only hosts that know nothing of each other's networks create routed ones of both kinds.
+    const sides = [cluster.testbed.hosts.slice(0, 2), cluster.testbed.hosts.slice(2)] as const;
+    partition('add', ...sides);
     const red = await addMember(cluster, 0, RED, [...ROUTED, '--encrypted']);
     const blue = await addMember(cluster, 1, BLUE, [...ROUTED, '--encrypted']);
-    const clear = await addMember(cluster, 2, { name: 'clear', number: 82 }, ROUTED);
+    const clear = await addMember(cluster, 2, { name: 'clear', number: 82 }, [
+      ...ROUTED,
+      '--opt',
+      'encrypted=false',
+    ]);
+    partition('del', ...sides);
+    for (const daemon of cluster.daemons)
+      await until(`${daemon.host.name} knows all networks`, WAIT_MS, async () => {
+        const names = (await daemon.status()).networks.map(({ name }) => name);
+        return ['red', 'blue', 'clear'].every((name) => names.includes(name));
+      });
     for (const address of blue.addresses)
       await until(`red reaches ${address}`, 20_000, () => pings(red.place, address));
     for (const address of red.addresses) {

@@ -18,7 +18,10 @@ const READERS: readonly (readonly [file: RegExp, ...commands: string[]])[] = [
     /networks\/(definitions\/creation|host-gateway|network-spec|option-table|cli\/option-flags)\./,
     'networks create',
   ],
-  [/networks\/(protections\/encryption|definitions\/(updates|revision))\./, 'networks update'],
+  [
+    /networks\/(protections\/encryption|subnets\/split-routing|definitions\/(updates|revision))\./,
+    'networks update',
+  ],
   [/definitions\/removal\./, 'networks rm'],
   [/local\/(network-taps|local-networks)\./, 'networks attach'],
   [/networks\/given-options\.|docker\/driver\/|netavark\/|ports\/publisher\./, 'docker'],

@@ -52,7 +52,7 @@ netnsTest('the settings of networks', ['ping', 'sysctl', 'iptables'], async (t) 
       what: /"pay" is not encrypted/,
       async mishap() {
         for (const end of ends) await end.detach();
-        await replace('pay', '');
+        await replace('pay', '--opt encrypted=false');
         await until('h2 has the new network', WAIT_MS, () =>
           b.inspect('pay').then(
             ({ encrypted }) => !encrypted,
@@ -98,7 +98,7 @@ netnsTest('the settings of networks', ['ping', 'sysctl', 'iptables'], async (t) 
       what: /had host-gateway=false/,
       async mishap() {
         await lab.detach();
-        await replace('lab', '');
+        await replace('lab', '--opt encrypted=false');
         lab = await a.attach('lab', 'lab');
       },
       works: async () => !(await pings(lab.place, outside.ipv4)),

@@ -95,7 +95,7 @@ async function followGuide(t: Test, isInCloud: boolean): Promise<void> {
     for (const [name, line] of commands) {
       if (name === 'client') continue;
       const isInit = line.startsWith('overlayd init');
-      const command = isInit && isInCloud ? inlineCommand('init --encrypted --advertise-addr') : line;
+      const command = isInit && isInCloud ? inlineCommand('init --advertise-addr') : line;
       const filled = command.replace('ovd1.…', token).replace(SERVER_IP, serverIp);
       const output = await shell(hosts[name]!, `{ ${filled}; } 2>&1`);
       if (line.includes('demote')) t.notMatch(output, /warning/, 'the unused default network is no risk');
