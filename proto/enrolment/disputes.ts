@@ -4,11 +4,11 @@
  *
  * - This host has revoked or demoted the signer, and one of the two hosts had accepted the revocation before
  *   that. The signer was therefore still a member when it decided.
- * - The revocation is that of an ephemeral host that is down. Such a host joins again if it returns.
+ * - The revocation is that of an ephemeral host that is down. Such a host is cheap to replace.
  *
  * Any other revocation may be the work of a host that was revoked already, so it is left to the operator.
  */
-import { excludes } from '../state/trust/revocation.ts';
+import { excludes, isOperators } from '../state/trust/revocation.ts';
 import type { Revocation } from '../state/trust/revocation.ts';
 import { isUp } from '../swim/peer.ts';
 import { EnrolmentError } from './interface.ts';
@@ -34,7 +34,8 @@ const REPEATED_MAX = 16;
 export function settle(now: number, deps: EnrolmentDeps, roster: Roster, difference: Difference): boolean {
   const repeatable = repeatableOf(deps, roster, difference).slice(0, REPEATED_MAX);
   try {
-    for (const { action, name, keyHex, grant } of repeatable) {
+    for (const revocation of repeatable) {
+      const { action, name, keyHex, grant } = revocation;
       if (action === 'demote') {
         // A host that is a worker here keeps its list, which may be the later one.
         demote(
@@ -50,7 +51,8 @@ export function settle(now: number, deps: EnrolmentDeps, roster: Roster, differe
       const isUndone = action === 'restore' && roster.view.successorOf({ name, keyHex }) === undefined;
       // Once its signer is gone, a revocation counts as a removal. Only a running host gets another day.
       const isRemoval = !isUndone && !isRunning(deps, roster, keyHex);
-      roster.revoke(now, { action: isRemoval ? 'forget' : action, name, keyHex }, false);
+      const isByOperator = action !== 'restore' && isOperators(revocation);
+      roster.revoke(now, { action: isRemoval ? 'forget' : action, name, keyHex, isByOperator }, false);
     }
   } catch (error) {
     if (!(error instanceof EnrolmentError)) deps.onEvent(now, { type: 'save-failed', error });

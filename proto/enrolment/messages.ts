@@ -129,6 +129,7 @@ export function encodeMessage(message: Message): Uint8Array {
     const { reason, detail } =
       message.refusal.reason === 'outdated' ? outdated(message.refusal.detail) : message.refusal;
     out.u8(REASONS.indexOf(reason)).text(detail);
+    if (message.refusal.isByOperator) out.u8(1);
   }
   if (message.type === 'age') out.varint(message.ageMs).varint(message.heldForMs);
   if ('port' in message) out.varint(message.port);
@@ -200,6 +201,7 @@ function readRefusal(r: ByteReader): Refusal {
   const reason = REASONS[r.u8()] ?? 'unavailable';
   const text = r.text(DETAIL_MAX_BYTES);
   const detail = isNodeName(text) ? text : '';
+  if (reason === 'revoked' && r.left > 0 && r.u8() === 1) return { reason, detail, isByOperator: true };
   const needed = OUTDATED_NAME.exec(detail)?.[1];
   return needed === undefined ? { reason, detail } : { reason: 'outdated', detail: needed };
 }

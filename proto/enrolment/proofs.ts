@@ -20,6 +20,7 @@ import type { EnrolmentDeps } from './interface.ts';
 import { isFresh } from './ledger.ts';
 import { ListReader } from './lists.ts';
 import type { Message } from './messages.ts';
+import { revokedRefusal } from './revoked-refusal.ts';
 import type { Lists, Roster } from './roster.ts';
 import type { Sync } from './sync.ts';
 
@@ -132,7 +133,7 @@ export class Proofs {
   #refuse(channel: Channel, keyHex: string): void {
     const { state, counters } = this.#deps;
     const refusal = this.#roster.view.isRevoked(keyHex)
-      ? ({ reason: 'revoked', detail: state.revocations.about(keyHex)?.byName ?? '' } as const)
+      ? revokedRefusal(state.revocations.about(keyHex))
       : ({ reason: 'not-member', detail: '' } as const);
     counters.add('sync:refused');
     channel.send([{ type: 'refused', refusal }]);

@@ -7,7 +7,7 @@ import { removalApi } from '../../agent/overlay/removal/api.ts';
 import { GROUP, Operator, membersOn } from './operator.ts';
 import { join } from './steps.ts';
 
-const WORKERS = { ...GROUP, worker: true, allowedNetworks: ['red'] };
+const WORKERS = { reusable: true, ephemeral: true, allowedNetworks: ['red'] };
 const LAST = { code: 'OVL_LAST_PERMANENT' };
 
 await t.test(
@@ -47,6 +47,7 @@ await t.test(
     test.notMatch(await user.doctor(a), id);
     setDay(2);
     test.match(await user.doctor(a), `warn: the ephemeral token ${id} expires`);
+    test.match(await user.doctor(a), '--reusable --ephemeral --ttl DURATION --admin"');
     setDay(9);
     x.environment = { OVERLAYD_JOIN: token };
     await user.restart(x);
@@ -74,14 +75,14 @@ await t.test('a moved issuer reports its token, and an instance returns to the n
     found,
     `warn: token ${id} admits no host, because none of its issuers has the address 192.0.2.1:7946`,
   );
-  test.match(found, '"overlayd invite --reusable --ephemeral --worker --networks red"');
+  test.match(found, '"overlayd invite --reusable --ephemeral --networks red"');
   test.notMatch(found, forwarded.id, 'the issuer cannot judge a forwarded port');
 
   const keyOfInstance = () => a.daemon!.cluster.node.members().get('w')?.keyHex;
   const before = keyOfInstance();
   user.cut(w);
-  await user.wait(30);
-  await user.ask(a, removalApi.remove, { name: 'w' });
+  await user.wait(120);
+  test.equal(membersOn(a), 'a');
   user.cut();
   await user.wait(120);
   test.equal(membersOn(a), 'a w');

@@ -163,14 +163,14 @@ class Run {
       const request = {
         reusable: host.isEphemeral,
         ephemeral: host.isEphemeral,
-        ...(WORKERS.includes(host.name) && { worker: true, allowedNetworks: ['red'] }),
+        ...(WORKERS.includes(host.name) ? { worker: true, allowedNetworks: ['red'] } : { admin: true }),
       };
       const invited = await world.command(founder, (daemon) => daemon.api(clusterApi.invite, request));
       if (invited instanceof Refusal) throw new Error(invited.message);
 
       await join(world, host, invited.token);
       world.invitations.push([founder, host]);
-      if (request.worker) noteWorker(world, host, 'red');
+      if ('worker' in request) noteWorker(world, host, 'red');
       await world.wait(1_000);
     }
 

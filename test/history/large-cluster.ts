@@ -20,7 +20,9 @@ export class LargeCluster {
   async found(): Promise<Host> {
     const { user } = this;
     const first = await user.add('a');
-    this.#token = (await user.ask(first, clusterApi.invite, { reusable: true, ttlSeconds: 86_400 })).token;
+    this.#token = (
+      await user.ask(first, clusterApi.invite, { reusable: true, admin: true, ttlSeconds: 86_400 })
+    ).token;
     await user.ask(first, networksApi.create, { name: 'red', subnets: ['10.60.0.0/16'] });
     return first;
   }

@@ -124,7 +124,7 @@ export async function removeNetwork(
   const removed = await world.attempt(host, send);
   if (removed instanceof Refusal && removed.code !== undefined) return removed;
 
-  // An expelled host may be restarting to join again when its command returns.
+  // A removed host may be restarting to join again when its command returns.
   const daemon = host.daemon ?? (removed instanceof Refusal ? undefined : asked);
   for (const network of before.filter((each) => isGone({ daemon }, each))) {
     world.knowledge.learn(host.name, (network.removal ??= {}));

@@ -13,7 +13,7 @@ import { Refusal, World } from './world.ts';
 
 export type Access = 'closed' | 'keyring' | 'open';
 
-export const GROUP = { reusable: true, ephemeral: true };
+export const GROUP = { reusable: true, ephemeral: true, admin: true };
 
 const program = await loadProgram();
 

@@ -61,7 +61,7 @@ await t.test(
       allowedNetworks: ['red'],
     });
     test.equal(await mayReturn(), false, 'a worker brings no changes');
-    await operator.ask(a, clusterApi.invite, { reusable: true, ephemeral: true });
+    await operator.ask(a, clusterApi.invite, { reusable: true, ephemeral: true, admin: true });
     test.equal(await mayReturn(), true, 'an administrator may bring some');
   },
 );

@@ -25,6 +25,9 @@ import type { Actor, Step } from './step-context.ts';
 import { Refusal } from './world.ts';
 import type { Network, World } from './world.ts';
 
+/** A host that the keeper has removed begins to join again within this time. */
+const STAYS_OUT_MS = 6_000;
+
 const MEMBERSHIP = {
   /**
    * `join HOST NAME [NETWORKS]` adds a permanent host on this side of the partition, with a list as a worker.
@@ -165,12 +168,25 @@ const MEMBERSHIP = {
     return undefined;
   },
 
-  /** `expel HOST OTHER` runs `peers rm` for an ephemeral host that keeps its disk and its token. */
-  expel({ world, host }, name) {
+  /**
+   * `expel HOST OTHER` runs `peers rm` for an ephemeral host that keeps its disk and its token. The host must
+   * stay out, so its group then replaces it.
+   */
+  async expel({ world, host }, name) {
     const other = world.host(name)!;
+    // After a restore or a removal by the keeper, the host may be on its way to a new key already.
+    const keyHex = world.exceptions.current.length > 0 ? undefined : other.daemon?.identities.keyHex;
     world.exceptions.begin('expulsion', other);
     world.dispossess(other);
-    return removeHost({ world, host }, other);
+    const result = await removeHost({ world, host }, other);
+    if (result instanceof Refusal) return result;
+
+    await world.wait(STAYS_OUT_MS);
+    const mayReturn = keyHex === undefined || world.exceptions.has(other, 'removal');
+    if (!mayReturn && other.daemon?.identities.keyHex !== keyHex)
+      throw new Broken('agreed', `${other.name} has given up its key, although an operator has removed it`);
+    await replaceInstance(world, other);
+    return result;
   },
 
   /** `tidy HOST NAME` runs `peers rm` for a former name, once the host has learnt the new one. */
@@ -350,17 +366,19 @@ const MISHAPS = {
   },
 
   /** `replace HOST` erases an ephemeral host, which then joins with its token as a new instance. */
-  async replace({ world, host }) {
-    wipe(world, host, false);
-    world.backups.delete(host);
-    world.exceptions.begin('admission', host);
-    world.knowledge.replace(host.name, []);
-    await start(world, host);
-    return world.wait(3 * CONTACT_MS, () => host.daemon?.cluster.control.isMember === true);
-  },
+  replace: ({ world, host }) => replaceInstance(world, host),
 } satisfies Record<string, Step>;
 
 export const STEPS: Record<Verb, Step> = { ...NETWORK_STEPS, apply, ...MEMBERSHIP, ...MISHAPS };
+
+async function replaceInstance(world: World, host: Host): Promise<void> {
+  wipe(world, host, false);
+  world.backups.delete(host);
+  world.exceptions.begin('admission', host);
+  world.knowledge.replace(host.name, []);
+  await start(world, host);
+  await world.wait(3 * CONTACT_MS, () => host.daemon?.cluster.control.isMember === true);
+}
 
 export async function start(world: World, host: Host): Promise<void> {
   world.noteContacts();

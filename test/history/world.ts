@@ -314,7 +314,7 @@ export class World {
     knowledge.advance(scheduler.now, pairs, (name) => this.roles.wasWorker(name));
     exceptions.advance(scheduler.now, hosts, (host) => this.besides(host));
 
-    // Such a host discards its own changes when it joins again.
+    // Such a host is about to be replaced, so its own changes are lost.
     for (const { name } of exceptions.hostsOf('expulsion')) knowledge.replace(name, []);
     // So does a new instance that has not been admitted yet.
     for (const { name, isEphemeral, daemon } of exceptions.hostsOf('admission'))

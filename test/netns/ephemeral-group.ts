@@ -31,7 +31,7 @@ export class EphemeralGroup {
     ({ testbed: this.testbed, daemons: this.#daemons } = testbedFor(t));
   }
 
-  /** Creates the cluster, the network "blue" and the token. */
+  /** Creates the cluster, the network "blue" and the token, which admits administrators. */
   static async open(
     t: Test,
     { subnet = '10.44.0.0/24', timeout = '10s' } = {},
@@ -40,7 +40,9 @@ export class EphemeralGroup {
     const group = new EphemeralGroup(t);
     group.permanent = await group.start(['--init', '--ephemeral-timeout', timeout], options);
     await apiOf(group.permanent).ask(networksApi.create, { body: { name: 'blue', subnets: [subnet] } });
-    group.token = tokenIn((await group.permanent.client('invite', '--reusable', '--ephemeral')).stdout);
+    group.token = tokenIn(
+      (await group.permanent.client('invite', '--reusable', '--ephemeral', '--admin')).stdout,
+    );
     return group;
   }
 

@@ -85,10 +85,16 @@ netnsTest(
     await hasLosses(restarted);
 
     await permanent.ready(2);
-    await rejoins(restarted, () => permanent.client('peers', 'rm', 'h2'));
-    t.same(interfacesOf(kept.namespace), [], 'the removal of a running host detaches its containers');
-    await hasLosses(restarted, /container kept .* because this host was removed/, /guarded/, /reused/);
-    t.match(restarted.log(), /Restart its detached containers: .*kept/);
+    t.match(await permanent.client('peers', 'rm', 'h2'), { status: 0 });
+    await finding(restarted, /an operator has removed this host/);
+    t.match(restarted.log(), /does not join again by itself.*overlayd leave --forget/);
+    await group.hasMembers(['h3']);
+    for (const { namespace } of [kept, guarded, reused])
+      runNow(['ip', 'netns', 'delete', namespace.namespace]);
+    await rejoins(restarted, async () => {
+      t.match(await restarted.client('leave', '--forget'), { status: 0 });
+      t.match(await restarted.client('join', token), { status: 0 });
+    });
     await reaches((await group.attach(restarted)).namespace, server.ip);
     await group.ownAll(['h2', 'h3'], 256n);
     t.match((await permanent.client('invite', 'ls')).stdout, /yes +open +never +ephemeral hosts/);

@@ -36,7 +36,7 @@ export class Fleet {
     const first = await fleet.#start(testbed.addHost());
     await apiOf(first).ask(clusterApi.init, { body: {} });
     await apiOf(first).ask(networksApi.create, { body: { name: 'blue', subnets: ['10.44.0.0/16'] } });
-    fleet.#token = (await invite(first, { reusable: true, ttlSeconds: 7_200 })).token;
+    fleet.#token = (await invite(first, { reusable: true, admin: true, ttlSeconds: 7_200 })).token;
     fleet.daemons.push(first);
     return fleet;
   }

@@ -168,7 +168,9 @@ async function k3sJoinsHosts(t: Test): Promise<void> {
   const first = nodes.startOutside('--init');
   await first.host.exec(['sysctl', '-qw', 'net.ipv4.ip_forward=1']);
   await first.ready();
-  const { token } = await apiOf(first).ask(clusterApi.invite, { body: { reusable: true, ttlSeconds: 3600 } });
+  const { token } = await apiOf(first).ask(clusterApi.invite, {
+    body: { reusable: true, admin: true, ttlSeconds: 3600 },
+  });
   const second = nodes.startOutside('--join', token);
   await second.ready(1);
   const macvlan = second.host.addContainer();

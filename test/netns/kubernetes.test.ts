@@ -182,6 +182,23 @@ async function deletedNodeReturns(t: Test): Promise<void> {
   await ownAll(b, 'h2', 'h3');
 }
 
+async function removedNodeStaysOut(t: Test): Promise<void> {
+  const nodes = await KubernetesNodes.open(t);
+  const [a, b] = (await startNodes(nodes, 2)) as [Daemon, Daemon];
+  const { identity } = await a.status();
+  await a.stop('SIGKILL');
+  t.match(await b.client('peers', 'rm', 'h2'), { status: 0 });
+  const removed = nodes.start(a.host);
+  await until('the Node knows who has removed it', WAIT_MS, () =>
+    /does not join again by itself.*leave --forget/.test(removed.log()),
+  );
+  t.match((await removed.client('status')).stdout, /an operator has removed it/);
+  t.equal((await removed.status()).identity, identity);
+  t.match(await removed.client('leave', '--forget'), { status: 0 });
+  await removed.ready(1);
+  t.same(await membersOf(b), ['h2', 'h3']);
+}
+
 async function twoNodesDeleted(t: Test): Promise<void> {
   const nodes = await KubernetesNodes.open(t);
   const [a, ...others] = (await startNodes(nodes, 3)) as [Daemon, Daemon, Daemon];
@@ -211,7 +228,7 @@ async function joinsExistingCluster(t: Test): Promise<void> {
   const old = nodes.startOutside('--init', '--encrypted');
   await old.ready();
   const invite = (daemon: Daemon, ttlSeconds: number) =>
-    apiOf(daemon).ask(clusterApi.invite, { body: { reusable: true, ttlSeconds } });
+    apiOf(daemon).ask(clusterApi.invite, { body: { reusable: true, admin: true, ttlSeconds } });
   putSecret(nodes.server, { token: `${(await invite(old, 3600)).token}\n` });
   const first = nodes.start(nodes.addNode());
   await first.ready(1);
@@ -266,6 +283,7 @@ const SCENARIOS = withSoak(
   [
     ['two Nodes are deleted together, and one keeps the copy of the other’s ranges', twoNodesDeleted],
     ['a deleted Node that returns with its old disk joins with a new key', deletedNodeReturns],
+    ['a Node that an operator has removed stays out', removedNodeStaysOut],
     ['a founder is re-imaged while one of its backup hosts is down', founderReimagedWhileBackupIsDown],
     ['the only Node is re-imaged, and creates a new cluster', onlyNodeReimaged],
   ],

@@ -29,7 +29,9 @@ export async function enrol(apis: readonly ApiClient[], encrypted: boolean): Pro
 
   const [first, ...others] = apis;
   await first!.ask(clusterApi.init, { body: { encrypted } });
-  const { token } = await first!.ask(clusterApi.invite, { body: { reusable: true, ttlSeconds: 3_600 } });
+  const { token } = await first!.ask(clusterApi.invite, {
+    body: { reusable: true, admin: true, ttlSeconds: 3_600 },
+  });
   for (const api of others) await api.ask(clusterApi.join, { body: { token } });
 }
 

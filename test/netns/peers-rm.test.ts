@@ -51,7 +51,8 @@ function closedBed(t: Test, networks: readonly string[]) {
 }
 
 async function tokenOf(inviter: Daemon, reusable = false): Promise<string> {
-  return (await apiOf(inviter).ask(clusterApi.invite, { body: { reusable, ttlSeconds: 3_600 } })).token;
+  return (await apiOf(inviter).ask(clusterApi.invite, { body: { reusable, admin: true, ttlSeconds: 3_600 } }))
+    .token;
 }
 
 /** The owners of ranges in a network, and the number of addresses that they own together. */

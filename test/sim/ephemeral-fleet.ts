@@ -84,7 +84,12 @@ export class EphemeralFleet extends ClosedCluster {
       host.do((enrolment, now) => enrolment.revoke(now, { action: 'revoke', name, keyHex }));
       this.removals.push(`${host.name} removes ${name}`);
     };
-    return keeperHost({ node: host.enrolment, swim: host.node.swim, state: host.state, removal: { remove } });
+    return keeperHost({
+      node: host.enrolment,
+      swim: host.node.swim,
+      state: host.state,
+      removal: { removeAbsent: remove },
+    });
   }
 
   #step(): void {

@@ -20,7 +20,7 @@ netnsTest(
     const add = membersFor(t);
     const admin = await add().start('--init');
     await admin.type('overlayd networks create jobs --opt mesh --opt encrypted=false');
-    const invitation = await admin.type('overlayd invite --reusable --ephemeral --worker --networks jobs');
+    const invitation = await admin.type('overlayd invite --reusable --ephemeral --networks jobs');
     const worker = await add().start('--join', tokenIn(invitation));
     await together([admin.daemon, worker.daemon]);
     const [server, client] = [await admin.attach('jobs', ...APP), await worker.attach('jobs', ...APP)];

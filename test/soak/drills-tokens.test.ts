@@ -82,7 +82,7 @@ netnsTest('the only permanent host is lost without a backup', MEMBER_PROGRAMS, a
   const add = membersFor(t);
   const lost = await add().start('--init');
   await lost.type('overlayd networks create jobs --encrypted');
-  const invitation = await lost.type('overlayd invite --reusable --ephemeral --worker --networks jobs');
+  const invitation = await lost.type('overlayd invite --reusable --ephemeral --networks jobs');
   const instances = [await add().start(), await add().start()] as const;
   for (const instance of instances) await instance.join(invitation);
   await together([lost, ...instances].map(({ daemon }) => daemon));

@@ -1,7 +1,4 @@
-/**
- * An ephemeral host with Docker keeps its containers after a removal in its absence, and detaches them if it
- * is removed while it is up.
- */
+/** An ephemeral host with Docker keeps its containers after a removal in its absence. */
 import { until } from '../../agent/demo/process.ts';
 import { dockerTest } from '../docker/driver-hosts.ts';
 import { Engine } from '../docker/engine.ts';
@@ -52,17 +49,7 @@ for (const fastPath of ['on', 'off'])
     await hasLosses(vm);
     await engine.docker('rm', '-f', 'reused');
 
-    await rejoins(vm, () => group.permanent.client('peers', 'rm', 'h2'));
-    for (const container of containers)
-      t.notMatch((await container.exec(['ip', 'link'])).stdout, /eth0/, `${container.name} is detached`);
-    await hasLosses(
-      vm,
-      /container web has lost its interface on network blue, because this host was removed/,
-      /child/,
-    );
     await engine.docker('rm', '-f', 'child');
-    await engine.docker('restart', '-t0', 'web');
-    await reaches(server.namespace, (await engine.container('web', 'blue')).ipv4);
     await reaches(server.namespace, (await engine.run('new', 'blue')).ipv4);
     await hasLosses(vm);
 

@@ -31,7 +31,7 @@ netnsTest(
 
     let server = await start({ host: await addServer(testbed) });
     await server.client('init');
-    const body = { reusable: true, ephemeral: true };
+    const body = { reusable: true, ephemeral: true, admin: true };
     const { id, token } = await apiOf(server).ask(clusterApi.invite, { body });
     server = await backUp(server);
     const home = await Home.create(testbed);

@@ -177,13 +177,23 @@ function ttlOf({ ttlSeconds, reusable, ephemeral }: InviteRequest): number {
 }
 
 /** A worker that replaces another one keeps its list, unless the request has one. */
-function networksOf(
-  { worker, allowedNetworks }: InviteRequest,
-  replaced: GrantedNetworks = 'all',
-): GrantedNetworks | undefined {
-  if (worker === true) return allowedNetworks === undefined ? replaced : grantedNetworksOf(allowedNetworks);
-  if (allowedNetworks !== undefined) throw usage('--networks and --no-networks need --worker');
-  return undefined;
+function networksOf(request: InviteRequest, replaced: GrantedNetworks = 'all'): GrantedNetworks | undefined {
+  const { allowedNetworks, admin } = request;
+  if (admitsWorkers(request))
+    return allowedNetworks === undefined ? replaced : grantedNetworksOf(allowedNetworks);
+  if (allowedNetworks === undefined) return undefined;
+  if (admin === true) throw usage('an administrator may use all networks, so omit --admin or the networks');
+  throw usage('--networks and --no-networks need --worker or --reusable');
+}
+
+/** Many people can read a reusable token, so it admits administrators only if the request says so. */
+function admitsWorkers({ worker, admin, reusable }: InviteRequest): boolean {
+  if (worker === true && admin === true) throw usage('--admin and --worker exclude each other');
+  if (admin === true) return false;
+
+  const isWorker = worker === true || admin === false || reusable === true;
+  if (isWorker && worker === false) throw usage('a token that admits no workers needs --admin');
+  return isWorker;
 }
 
 const usage = (message: string): OverlaydError => new OverlaydError('OVL_USAGE', message, { exitCode: 2 });

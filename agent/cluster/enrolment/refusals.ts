@@ -157,7 +157,7 @@ export function refusalText(
     ],
     'worker-token': [
       'the token admits workers, but a Kubernetes Node must be an administrator',
-      'The token is still valid. Use one from "overlayd invite" without --worker.',
+      'The token is still valid. Use one from "overlayd invite --reusable --admin --ttl 7d".',
     ],
     unavailable: ['the member cannot admit hosts at the moment', 'Run "overlayd doctor" on that member.'],
   };

@@ -158,7 +158,11 @@ export const inviteRequestSchema = z.strictObject({
     .boolean()
     .optional()
     .describe('Remove its hosts automatically when they are gone; needs reusable'),
-  worker: z.boolean().optional().describe('Admit workers, by default with all networks'),
+  worker: z
+    .boolean()
+    .optional()
+    .describe('Admit workers, by default with all networks. A reusable token does so unless it has admin'),
+  admin: z.boolean().optional().describe('Admit administrators, as a single-use token does by default'),
   allowedNetworks,
   addr: z.string().max(300).optional().describe('HOST[:PORT] at which the new host reaches this one'),
   replace: z.string().max(255).optional().describe('Name of a member whose key the new host replaces'),

@@ -60,6 +60,9 @@ export interface IdentityControlOptions {
   readonly log: Log;
 }
 
+/** Only a host that the keeper has removed joins again by itself. */
+export type Remover = 'operator' | 'keeper';
+
 type RevokedNote = NonNullable<Identity['revoked']>;
 
 const FINGERPRINT_MIN = 8;
@@ -172,7 +175,8 @@ export class IdentityControl {
     );
   }
 
-  revoke({ node, fingerprint, undo = false, andInvited = false }: RevokeRequest): RevokeResult {
+  revoke(request: RevokeRequest, by: Remover = 'operator'): RevokeResult {
+    const { node, fingerprint, undo = false, andInvited = false } = request;
     this.#checkRight();
     // Another key may have claimed the name of this host.
     const isOwnKey = this.fingerprint.startsWith(fingerprint?.toLowerCase() ?? '');
@@ -190,11 +194,11 @@ export class IdentityControl {
     const isMeant = ({ state, known }: Identity): boolean =>
       state === 'pinned' ||
       (state === 'refused' && !hasMember && (known === 'first-sight' || known === 'admission'));
-    return this.#publish('revoke', this.#targetOf(node, fingerprint, isMeant), andInvited);
+    return this.#publish('revoke', this.#targetOf(node, fingerprint, isMeant), andInvited, by);
   }
 
   /** Like `revoke`, but repeats the latest revocation of a host that is revoked already. */
-  revokeOnce(node: string, andInvited: boolean): RevokeResult {
+  revokeOnce(node: string, andInvited: boolean, by: Remover = 'operator'): RevokeResult {
     this.#checkRight();
     const keys = this.#entries().filter(({ name }) => name === node);
     const stampOf = (entry: Identity): number =>
@@ -204,9 +208,9 @@ export class IdentityControl {
       latest?.revoked === undefined ||
       keys.some(({ state, known }) => state !== 'revoked' && known !== 'seen')
     )
-      return this.revoke({ node, andInvited });
+      return this.revoke({ node, andInvited }, by);
     checkOwnKey(this.#options, node, hexOf(latest));
-    return this.#publish(latest.revoked.as === 'forgotten' ? 'forget' : 'revoke', latest, andInvited);
+    return this.#publish(latest.revoked.as === 'forgotten' ? 'forget' : 'revoke', latest, andInvited, by);
   }
 
   /**
@@ -257,7 +261,12 @@ export class IdentityControl {
     );
   }
 
-  #publish(action: RevocationAction, { name, key }: Identity, andInvited = false): RevokeResult {
+  #publish(
+    action: RevocationAction,
+    { name, key }: Identity,
+    andInvited = false,
+    by: Remover = 'operator',
+  ): RevokeResult {
     const { state, swim, enrolment, renewGossipKey } = this.#options;
     const keyHex = hexOf({ key });
     if (andInvited && enrolment.cluster === undefined) {
@@ -277,12 +286,14 @@ export class IdentityControl {
     }
     // Request the rotation first: a crash in between then costs an unneeded key, not a missing one.
     const isRotating = action === 'restore' ? false : renewGossipKey();
-    // An ephemeral host detaches its containers only if its revocation has an address.
+    // The address of an absent instance may soon be that of another one, so it must not be banned.
     const peer = swim.member(name);
-    const addr = enrolment.members().get(name)?.isEphemeral === true && !isUp(peer) ? undefined : peer?.addr;
+    const isAbsent = by === 'keeper' || (enrolment.members().get(name)?.isEphemeral === true && !isUp(peer));
+    const addr = isAbsent ? undefined : peer?.addr;
     if (action === 'revoke' && peer === undefined) this.#keepStoredAddress(name, keyHex);
     const formerAddr = action === 'restore' ? this.#formerAddress(keyHex) : undefined;
-    const outcome = this.#issue({ action, name, keyHex, addr: addr ?? formerAddr }, andInvited);
+    const isByOperator = by === 'operator' && action !== 'restore';
+    const outcome = this.#issue({ action, name, keyHex, addr: addr ?? formerAddr, isByOperator }, andInvited);
     this.save();
     const cancelledEphemeral = enrolment
       .invitations()

@@ -43,7 +43,6 @@ export class Disconnections implements Feature {
   readonly close: Unwatch;
   readonly #options: DisconnectionsOptions;
   readonly #failure: LastFailure;
-  #isRecordingAll = false;
 
   constructor(options: DisconnectionsOptions) {
     const { endpoints, definitions, duplicate, detached, log } = options;
@@ -61,16 +60,6 @@ export class Disconnections implements Feature {
       everySeconds(CHECK_SECONDS, () => this.#check()),
     );
     this.#recordRemovedNetworks();
-  }
-
-  /** Call before all containers lose their interfaces. Returns the names of those that are running. */
-  recordAll(cause: string): string[] {
-    const { endpoints } = this.#options;
-    // A start that is under way may complete while the daemon stops, so this watcher outlasts `close`.
-    if (!this.#isRecordingAll) endpoints.watch(({ after }) => after?.workload && this.#record(after, cause));
-    this.#isRecordingAll = true;
-    for (const endpoint of endpoints.list()) this.#record(endpoint, cause);
-    return [...new Set(endpoints.losses.list().map(({ container }) => container))];
   }
 
   async findings(): Promise<Finding[]> {

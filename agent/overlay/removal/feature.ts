@@ -19,7 +19,7 @@ import type { Log } from '../../platform/base/log.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
 import { StateFile, listUnder } from '../../platform/store/state-file.ts';
 import type { StateFormat } from '../../platform/store/state-file.ts';
-import type { IdentityControl } from '../../cluster/identity/identity-control.ts';
+import type { IdentityControl, Remover } from '../../cluster/identity/identity-control.ts';
 import { hexOf } from '../../cluster/identity/identity-names.ts';
 import type { RevokeResult } from '../../cluster/identity/schemas.ts';
 import type { AddressPools } from '../ipam/address-pools.ts';
@@ -67,7 +67,16 @@ export class RemovalFeature implements Feature {
 
   remove(name: string, andInvited: boolean, force: boolean): RevokeResult {
     if (!force) this.#options.identities.checkKeepsPermanentHost(name, andInvited);
-    const result = this.#options.identities.revokeOnce(name, andInvited);
+    return this.#remove(name, andInvited, 'operator');
+  }
+
+  /** For the keeper. A deleted Kubernetes Node is removed even if it was the last permanent host. */
+  removeAbsent(name: string): void {
+    this.#remove(name, false, 'keeper');
+  }
+
+  #remove(name: string, andInvited: boolean, by: Remover): RevokeResult {
+    const result = this.#options.identities.revokeOnce(name, andInvited, by);
     const hosts = [result.identity, ...(result.invited ?? [])]
       .filter(({ state }) => state === 'revoked')
       .map((host) => ({ name: host.name, key: hexOf(host) }));

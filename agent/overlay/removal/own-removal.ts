@@ -13,7 +13,8 @@ import type { State } from '../../../proto/state/replica/state.ts';
 
 type Node = Pick<EnrolmentNode, 'disputes' | 'joining' | 'join' | 'stopJoining'>;
 
-/** After a refusal, the time for the revocation itself to arrive, which `wasUp` needs. */
+// Until 0.10.0: the refusal of 0.8.0 does not say whether an operator has removed this host.
+/** After a refusal, the time for the revocation itself to arrive. */
 const NOTICE_WAIT_MS = 3_000;
 
 export class OwnRemoval {
@@ -47,10 +48,5 @@ export class OwnRemoval {
       node.stopJoining();
     }
     return false;
-  }
-
-  /** Whether this host was up at its removal. Only an operator removes such a host. */
-  wasUp(now: number): boolean {
-    return this.#state.revocations.ofSelf(now)?.addr !== undefined;
   }
 }

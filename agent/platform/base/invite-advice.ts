@@ -12,7 +12,10 @@ export const SOME_NETWORKS: GrantedNetworks = ['NAMES'];
 export function inviteWith(networks: GrantedNetworks | undefined, options = ''): string {
   const list =
     networks === 'all' ? '' : networks?.length ? ` --networks ${networks.join()}` : ' --no-networks';
-  return `"overlayd invite${options && ` ${options}`}${networks === undefined ? '' : ` --worker${list}`}"`;
+  const isReusable = options.includes('--reusable');
+  const role =
+    networks === undefined ? (isReusable ? ' --admin' : '') : `${isReusable ? '' : ' --worker'}${list}`;
+  return `"overlayd invite${options && ` ${options}`}${role}"`;
 }
 
 /** For a host whose role is unknown. */

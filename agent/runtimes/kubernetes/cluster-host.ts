@@ -8,9 +8,9 @@ import type { ClusterFeature } from '../../cluster/enrolment/feature.ts';
 import { shortId } from '../../cluster/enrolment/schemas.ts';
 import type { Gossip } from '../../cluster/gossip/gossip.ts';
 import { keyText } from '../../cluster/identity/identity-names.ts';
-import type { RemovalCommands } from '../../overlay/removal/api.ts';
 import { keeperHost } from '../../overlay/removal/keeper-host.ts';
-import type { KeeperHost } from '../../overlay/removal/keeper-host.ts';
+import type { KeeperHost, KeeperHostParts } from '../../overlay/removal/keeper-host.ts';
+import type { OperatorRemoval } from '../../overlay/removal/operator-removal.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import { formatHostPort } from '../../platform/config/address.ts';
 
@@ -27,6 +27,8 @@ export interface ClusterHost extends KeeperHost {
   /** The cluster's date, in milliseconds since 1970. */
   wallMs(): number;
   joining(): JoinStatus | undefined;
+  /** The way back, if an operator has removed this host. It then does not join again by itself. */
+  removalFix(): string | undefined;
 
   found(): Promise<void>;
   join(token: string): void;
@@ -44,11 +46,12 @@ export interface HostParts {
   readonly cluster: ClusterFeature;
   readonly gossip: Pick<Gossip, 'swim'>;
   readonly state: Pick<State, 'clock' | 'hasAllRecords' | 'identities' | 'revocations'>;
-  readonly removal: RemovalCommands;
+  readonly removal: KeeperHostParts['removal'];
+  readonly operatorRemoval: Pick<OperatorRemoval, 'check' | 'fix'>;
 }
 
 export function clusterHost(parts: HostParts): ClusterHost {
-  const { cluster, state, removal } = parts;
+  const { cluster, state, removal, operatorRemoval } = parts;
   const { swim } = parts.gossip;
   const { node, control, invitations } = cluster;
   return {
@@ -60,6 +63,7 @@ export function clusterHost(parts: HostParts): ClusterHost {
     invitations: () => node.invitations(),
     wallMs: () => state.clock.read(),
     joining: () => node.joining,
+    removalFix: () => (operatorRemoval.check() ? operatorRemoval.fix : undefined),
     found: async () => void (await control.init(parts.isEncrypted)),
     join: (token) => node.join(monotonicMs(), token),
     stopJoining: () => node.stopJoining(),
@@ -68,7 +72,8 @@ export function clusterHost(parts: HostParts): ClusterHost {
       // A token has room for three addresses, and further ones of this host would take the places of the
       // other issuers.
       const addr = formatHostPort(swim.self.addr.ip, swim.self.addr.port);
-      return (await invitations.create({ reusable: true, ttlSeconds: ttlMs / 1000, addr })).token;
+      return (await invitations.create({ reusable: true, admin: true, ttlSeconds: ttlMs / 1000, addr }))
+        .token;
     },
     cancel: (id) => node.cancelInvitation(monotonicMs(), id),
   };

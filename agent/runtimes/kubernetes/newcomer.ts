@@ -84,7 +84,7 @@ async function found(parts: NewcomerParts, situation: Situation): Promise<Obstac
   if (tokenError !== undefined) {
     return {
       what: `the entry "token" in Secret ${secret.name} is damaged: ${tokenError}`,
-      fix: 'Replace it with a token from "overlayd invite --reusable --ttl 7d", or delete it.',
+      fix: 'Replace it with a token from "overlayd invite --reusable --admin --ttl 7d", or delete it.',
     };
   }
   const members = survivors(situation).filter((name) => name !== founder && name !== host.name);

@@ -10,6 +10,8 @@
  * ms, and is higher than in all earlier revocations of this key; the latest one is in force. It is no age
  * (revocation-ages.ts). The address is the host's last known gossip address.
  *
+ * The keeper's revocations have no address. An operator's has one, or else the port 1 without an IP address.
+ *
  * A revocation applies to both Ed25519 keys with the same X25519 form. They differ only in the sign bit, and
  * knowing the secret of one means knowing the other. `canonicalHex` clears the bit. Non-canonical encodings
  * are refused with their signatures (agent/platform/crypto/ed25519.ts), so there is no other way to write a
@@ -37,6 +39,8 @@ export interface RevocationContent {
   readonly name: string;
   readonly stamp: number;
   readonly addr?: Address | undefined;
+  /** Marks an operator's revocation that has no address. `isOperators` covers both kinds. */
+  readonly isByOperator?: boolean | undefined;
   /** A demotion has it, so that its target keeps its networks even if the admission arrives later. */
   readonly grant?: Grant | undefined;
 }
@@ -51,6 +55,7 @@ export interface Revocation extends RevocationContent {
 const VERSION = 1;
 const ACTIONS: readonly RevocationAction[] = ['revoke', 'restore', 'forget', 'demote'];
 const NAME_MAX_BYTES = 255;
+const OPERATOR_PORT = 1;
 const DOMAIN = encodeText('overlayd revocation 1\0');
 
 /** Clears the sign bit, so that a key and its negative give the same text. */
@@ -73,6 +78,10 @@ export const revocationHex = (revocation: Revocation): string =>
 export const excludes = ({ action }: Pick<Revocation, 'action'>): boolean =>
   action === 'revoke' || action === 'forget';
 
+/** Whether an operator has decided this, and not the keeper. Such a host does not join again by itself. */
+export const isOperators = ({ addr, isByOperator }: Revocation): boolean =>
+  addr !== undefined || isByOperator === true;
+
 export interface Slotted {
   readonly keyHex: string;
   readonly action?: RevocationAction;
@@ -94,7 +103,7 @@ export function signRevocation(content: RevocationContent, byName: string, signe
   out.raw(fromHex(keyHex)).text(name).u64(BigInt(stamp)).raw(signer.publicKey).text(byName);
   const ip = addr === undefined ? new Uint8Array(0) : ipToBytes(addr.ip)!;
   out.u8(ip.length).raw(ip);
-  const port = addr?.port ?? 0;
+  const port = addr?.port ?? (content.isByOperator === true ? OPERATOR_PORT : 0);
   out.u8(port >> 8).u8(port & 0xff);
   if (action === 'demote') writeGrant(out, grant);
   const body = out.finish();
@@ -115,13 +124,23 @@ export function openRevocation(bytes: Uint8Array, verifier: Verifier): Revocatio
   if (name === '' || !Number.isSafeInteger(stamp)) throw new WireError('revocation name or stamp');
   const key = r.take(KEY_BYTES);
   const byName = r.text(NAME_MAX_BYTES);
-  const addr = readAddress(r);
+  const place = readAddress(r);
   const role = action === 'demote' && { grant: readGrant(r) };
   const body = bytes.subarray(0, bytes.length - r.left);
   const signature = r.take(SIGNATURE_BYTES);
   if (r.left > 0) throw new WireError('bytes behind a revocation');
   if (!verifier.verify(key, statementOf(body), signature)) throw new WireError('revocation signature');
-  return { action, keyHex, name, stamp, addr, ...role, byName, byKeyHex: toHex(key), bytes: bytes.slice() };
+  return {
+    action,
+    keyHex,
+    name,
+    stamp,
+    ...place,
+    ...role,
+    byName,
+    byKeyHex: toHex(key),
+    bytes: bytes.slice(),
+  };
 }
 
 /** Whether `one` replaces `other`. With equal stamps the stricter one wins, so that all hosts agree. */
@@ -133,12 +152,13 @@ export function isLater(one: Revocation, other: Revocation): boolean {
 
 const RANK: Readonly<Record<RevocationAction, number>> = { restore: 0, forget: 1, revoke: 2, demote: 3 };
 
-function readAddress(r: ByteReader): Address | undefined {
+function readAddress(r: ByteReader): Pick<RevocationContent, 'addr' | 'isByOperator'> {
   const length = r.u8();
   const ip = bytesToIp(r.take(length));
   const port = r.u8() * 256 + r.u8();
   if (ip === undefined && length > 0) throw new WireError('revocation address');
-  return ip === undefined || port === 0 ? undefined : { ip, port };
+  if (ip !== undefined && port !== 0) return { addr: { ip, port } };
+  return { addr: undefined, ...(port === OPERATOR_PORT && { isByOperator: true }) };
 }
 
 const statementOf = (body: Uint8Array): Uint8Array =>

@@ -22,6 +22,7 @@ interface InviteOptions extends ClientOptions, NetworksOptions {
   readonly addr?: string;
   readonly replace?: string;
   readonly worker?: true;
+  readonly admin?: true;
   readonly quiet?: true;
 }
 
@@ -36,14 +37,14 @@ function lanOnlyText({ noServer }: NewInvitation): string {
 export function inviteCommand(context: CliContext): Command {
   const invite = clientVerb('invite', 'create a token with which another host joins this cluster', [
     'overlayd invite                         for one host, within an hour',
-    'overlayd invite --reusable --ttl 7d -q  for any number of hosts; prints only the token',
+    'overlayd invite --reusable --ttl 7d -q  for any number of workers; prints only the token',
     'overlayd invite --replace host-c        for a host that was reinstalled',
     'overlayd invite --worker --networks web    for a host that cannot change the cluster',
-    'overlayd invite --worker --reusable --ephemeral    for an autoscaling group',
+    'overlayd invite --reusable --ephemeral  for an autoscaling group',
     'overlayd invite ls',
   ])
     .option('--ttl <TIME>', 'how long the token is valid, at most 90d (default: 1h)', parseDuration)
-    .option('--reusable', 'admit any number of hosts; needs --ttl or --ephemeral')
+    .option('--reusable', 'admit any number of hosts, by default as workers; needs --ttl or --ephemeral')
     .option(
       '--ephemeral',
       'remove the hosts automatically when they are gone; the token expires only with --ttl, which has no limit',
@@ -57,11 +58,12 @@ export function inviteCommand(context: CliContext): Command {
       '--worker',
       "admit workers, which cannot change the cluster; a replacement keeps the worker's networks",
     )
+    .option('--admin', 'admit administrators, as a token without --reusable does by default')
     .option('-q, --quiet', 'print only the token')
     .addCommand(listCommand(context))
     .addCommand(removeCommand(context));
   return withNetworksOptions(invite).action(async (options: InviteOptions) => {
-    const { ttl, reusable, ephemeral, addr, replace, worker } = options;
+    const { ttl, reusable, ephemeral, addr, replace, worker, admin } = options;
     const body = {
       ttlSeconds: ttl === undefined ? undefined : ttl / 1000,
       reusable,
@@ -69,6 +71,7 @@ export function inviteCommand(context: CliContext): Command {
       addr,
       replace,
       worker,
+      admin,
       allowedNetworks: allowedNetworksOf(options),
     };
     const invitation = await withClient(options.socket, (client) => client.ask(clusterApi.invite, { body }));
@@ -84,14 +87,17 @@ export function inviteCommand(context: CliContext): Command {
  * `typed` has the options of `overlayd invite`, if that was the command. The lifetime is not derived from the
  * expiry, because this host's date may differ from the cluster's.
  */
-export function joinInstructions(invitation: NewInvitation, typed?: Pick<InviteOptions, 'ttl'>): string {
+export function joinInstructions(
+  invitation: NewInvitation,
+  typed?: Pick<InviteOptions, 'ttl' | 'worker' | 'networks'>,
+): string {
   const ttlMs = typed?.ttl;
-  const { token, reusable, ephemeral, addresses, lanOnly, seed, role, allowedNetworks } = invitation;
+  const { token, reusable, ephemeral, addresses, lanOnly, seed } = invitation;
   const seconds = ttlMs === undefined ? DEFAULT_TTL_SECONDS : Math.ceil(ttlMs / 1000);
   const within = ephemeral === true && ttlMs === undefined ? '' : ` within ${humanDuration(seconds)}`;
   const hosts = ephemeral === true ? 'ephemeral hosts' : 'hosts';
   const what = reusable ? `To add ${hosts}, run this on each` : 'To add a host, run this on it';
-  const rights = role === 'worker' ? `The token admits ${roleText({ role, allowedNetworks })}.\n` : '';
+  const rights = rightsText(invitation, typed);
   const other = typed ? 'repeat this command with --addr HOST' : 'run "overlayd invite --addr HOST"';
   const where = `The token leads to ${addresses.join(' or ')}. ${lanOnly ? lanOnlyText(invitation) : `For another address, ${other}.`}`;
   const follow =
@@ -99,6 +105,21 @@ export function joinInstructions(invitation: NewInvitation, typed?: Pick<InviteO
       ? ''
       : `The token does not contain the name. To follow a change of its address, a host needs this line in /etc/overlayd/overlayd.yaml:\n  join: [${seed}]\n`;
   return `${what}${within}:\n  overlayd join ${token}\n${rights}${where}\n${follow}`;
+}
+
+function rightsText(
+  { role = 'admin', allowedNetworks, reusable }: NewInvitation,
+  typed?: Pick<InviteOptions, 'worker' | 'networks'>,
+): string {
+  if (role === 'admin')
+    return reusable
+      ? 'The token admits administrators, so anyone who reads it can change the cluster.\n'
+      : '';
+  const isDefault = typed?.worker === undefined && typed?.networks === undefined;
+  const choices = isDefault
+    ? ' To limit its networks, add --networks NAMES. For administrators, add --admin.'
+    : '';
+  return `The token admits ${roleText({ role, allowedNetworks })}.${choices}\n`;
 }
 
 function listCommand(context: CliContext): Command {

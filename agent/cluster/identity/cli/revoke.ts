@@ -96,7 +96,7 @@ export function revocationLimit({
   openInvitations = [],
 }: RevokeResult): string | undefined {
   if (openInvitations.length > 0)
-    return `these invitations stay open: ${printable(openInvitations.join(', '))}. If the revoked machine has one of their tokens, for example in its configuration, it can join again with a new key. Cancel such a token with: overlayd invite rm ID`;
+    return `these invitations stay open: ${printable(openInvitations.join(', '))}. Anyone who reads one of their tokens on the revoked machine can join with it. Cancel such a token with: overlayd invite rm ID`;
   if (invited !== undefined) return undefined;
   const still = 'the revoked host still has the keys of the keyring files and could join under another name';
   const replace = 'replace them (see "overlayd keyring --help")';

@@ -91,6 +91,10 @@ export class ModelHost implements ClusterHost {
     return this.#joining;
   }
 
+  removalFix(): undefined {
+    return undefined;
+  }
+
   async found(): Promise<void> {
     const keys = new Map([[this.name, this.key]]);
     this.ledger = { id: hex(4), keys, revoked: new Set(), invitations: new Map(), hasPods: false };
