@@ -11,7 +11,7 @@ if ! command -v helm >/dev/null; then
 fi
 
 # The versions of Helm differ in their empty lines.
-objects=$(helm template overlayd "${2:-$here/helm}" | sed '1d; /^# Source: /d; /^$/d')
+objects=$(helm template --no-hooks overlayd "${2:-$here/helm}" | sed '1d; /^# Source: /d; /^$/d')
 cat >"$1" <<END
 # overlayd as the pod network of a Kubernetes cluster: kubectl apply -f overlayd.yaml
 # docs/guides/kubernetes.md describes how the nodes get the image, and the settings below.

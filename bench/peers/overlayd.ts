@@ -41,7 +41,7 @@ interface Setting {
   readonly dockerPlugin?: (side: Side) => string;
   /** The first host is behind a router, and joins the second with a token. */
   readonly isBehindRouter?: boolean;
-  /** The daemons run as Nodes of the cluster that has this API server. */
+  /** The daemons run as Nodes of the cluster that has this API server, with an unencrypted pod network. */
   readonly kubernetes?: { readonly host: string; readonly port: number; readonly accountDir: string };
 }
 
@@ -204,7 +204,7 @@ function startDaemon(
   ];
   // The hosts share this machine's files, so the daemons must not install the CNI plugin.
   const flags = ['--kubernetes', '--kubernetes-account', accountDir, '--cni-install', 'off'];
-  return bed.start(side, ['env', ...variables, ...argv, ...flags]);
+  return bed.start(side, ['env', ...variables, ...argv, ...flags, '--unencrypted']);
 }
 
 /** A client verb against the daemon of a host; resolves with its stdout. */

@@ -178,7 +178,7 @@ export const COMPARISONS: readonly Comparison[] = [
   ...group(
     {
       id: 'pods',
-      title: 'Pods of two Nodes',
+      title: 'Pods of two Nodes, unencrypted',
       path: 'hosts',
       subject: SETUPS.pods,
       reference: SETUPS.flannel,

@@ -1,5 +1,6 @@
 /**
  * Starts `overlayd run --kubernetes` on both Nodes, and adds pods with the CNI calls that a runtime makes.
+ * The pod network is unencrypted, like flannel's.
  */
 import { until } from '../../agent/demo/process.ts';
 import type { FakeApiServer } from '../../test/agent/runtimes/kubernetes/fake-api-server.ts';

@@ -85,7 +85,7 @@ export const SETUPS = {
   egress: { title: 'overlayd, egress host', up: (bed) => addEgressNetwork(bed, false) },
   egressEncrypted: { title: 'overlayd, egress host, encrypted', up: (bed) => addEgressNetwork(bed, true) },
   vxlanGateway: { title: 'VXLAN gateway', up: addVxlanGateway },
-  pods: pods('overlayd, pods', addOverlaydPods),
+  pods: pods('overlayd, pods, unencrypted', addOverlaydPods),
   flannel: pods("flannel's set-up", addFlannelPods),
   fastPathOnBusy: inSlice('overlayd, unencrypted, busy', fastPathOn),
   encryptedBusy: inSlice('overlayd, encrypted, busy', encrypted),

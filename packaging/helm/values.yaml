@@ -7,15 +7,22 @@ image:
   tag: ''
   # The default is Never for the repository "overlayd", and otherwise IfNotPresent.
   pullPolicy: ''
+  # An upgrade first lets every node pull the new image, and stops no pod if a node cannot.
+  pullFirst: true
 # Secrets in kube-system for your registry, such as [{ name: my-registry }].
 imagePullSecrets: []
 
-# The next two values apply when the pod network is created. A later change requires recreating that network.
-# Encrypts the traffic between pods on different nodes.
-encrypted: false
+# A new pod network encrypts the traffic between nodes, and an existing one keeps its setting.
+# false creates it unencrypted, which is faster and suits a trusted LAN. true also encrypts an existing one.
+# encrypted: false
+
 # One subnet, or one for each address family, such as '10.244.0.0/16,fd00:244::/56'.
 # The default is the /16 around the first Node's podCIDR. Set it to the clusterCIDR if that is larger.
 podSubnet: ''
+
+# An existing pod network cannot change its subnet or end its encryption, so the chart refuses such values.
+# Set this if you will recreate the network after the rollout, which interrupts all pods.
+recreateNetwork: false
 
 # The directories on the nodes in which the container runtime looks for CNI plugins and their configuration.
 cni:

@@ -70,9 +70,8 @@ spec:
           imagePullPolicy: Never
           args: [run, --kubernetes]
           env:
-            # Encrypts the traffic between pods on different nodes. After the first apply, also run
-            # "overlayd networks update pods --encrypted".
-            - { name: OVERLAYD_ENCRYPTED, value: 'false' }
+            # A new pod network is encrypted unless this is 'false'. With 'true', an existing one becomes encrypted too.
+            # - { name: OVERLAYD_ENCRYPTED, value: 'false' }
             # The default is the /16 around the first Node's podCIDR. Set it to the clusterCIDR if that is larger.
             # - { name: OVERLAYD_POD_SUBNET, value: 10.244.0.0/16 }
             - { name: OVERLAYD_NODE_NAME, valueFrom: { fieldRef: { fieldPath: spec.nodeName } } }

@@ -14,7 +14,7 @@ const CERTIFICATE = `${DIRECTORY}/apiserver.crt`;
 const ACCOUNT_KEY = `${DIRECTORY}/accounts.key`;
 export const ETCD_DIRECTORY = '/var/lib/etcd';
 const CONTROLLERS =
-  'daemonset,disruption,endpoint,endpointslice,namespace,nodeipam,nodelifecycle,podgc,root-ca-cert-publisher,serviceaccount';
+  'daemonset,disruption,endpoint,endpointslice,job,namespace,nodeipam,nodelifecycle,podgc,root-ca-cert-publisher,serviceaccount';
 const CLIENT_FLAGS = [`--kubeconfig=${KUBECONFIG}`, '--leader-elect=false', '--secure-port=0'];
 
 /** Starts etcd and the API server, and returns the kubeconfig of an administrator. */

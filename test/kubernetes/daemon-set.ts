@@ -15,6 +15,7 @@ import type { Condition, PodObject } from './workloads.ts';
 export const MANIFEST = fileURLToPath(new URL('packaging/kubernetes/overlayd.yaml', PROGRAM_ROOT));
 export const PODS = '/api/v1/namespaces/kube-system/pods';
 
+/** Both are true by default. */
 export interface Settings {
   readonly isEncrypted?: boolean;
   readonly hasFastPath?: boolean;
@@ -22,10 +23,10 @@ export interface Settings {
 
 /** The shipped file, or a copy with the edits that the guide describes. */
 export function manifestWith(cluster: KubernetesCluster, { isEncrypted, hasFastPath }: Settings): string {
-  if (isEncrypted !== true && hasFastPath !== false) return MANIFEST;
-  const setting = /^( +)- \{ name: OVERLAYD_ENCRYPTED, value: 'false' \}$/m;
+  if (isEncrypted !== false && hasFastPath !== false) return MANIFEST;
+  const setting = /^( +)# - \{ name: OVERLAYD_ENCRYPTED, value: 'false' \}$/m;
   const lines = [
-    `$1- { name: OVERLAYD_ENCRYPTED, value: '${isEncrypted === true}' }`,
+    ...(isEncrypted === false ? ["$1- { name: OVERLAYD_ENCRYPTED, value: 'false' }"] : []),
     ...(hasFastPath === false ? ["$1- { name: OVERLAYD_FAST_PATH, value: 'off' }"] : []),
   ];
   const file = join(cluster.testbed.scratch, 'overlayd.yaml');

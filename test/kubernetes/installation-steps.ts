@@ -42,7 +42,7 @@ export async function checkInstallation(
     );
     t.match(
       JSON.parse(await cluster.overlayd(node, 'networks', 'show', 'pods', '-o', 'json')),
-      { subnet: POD_SUBNET, encrypted: settings.isEncrypted === true },
+      { subnet: POD_SUBNET, encrypted: settings.isEncrypted !== false },
       `the pod network on ${node.name}`,
     );
     t.has(
@@ -70,7 +70,10 @@ export async function checkInstallation(
     STEP_MS,
     async () => (await entries())['network'],
   );
-  t.hasStrict(JSON.parse(atob(network)), { encrypted: settings.isEncrypted === true, subnets: [POD_SUBNET] });
+  t.hasStrict(JSON.parse(atob(network)), {
+    encrypted: settings.isEncrypted !== false,
+    subnets: [POD_SUBNET],
+  });
 }
 
 /** The first Node has no pods yet, and runs the API server. The second has neither curl nor Node.js. */

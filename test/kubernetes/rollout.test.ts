@@ -11,7 +11,7 @@ import { rootTest } from '../netns/guard.ts';
 import { buildProblem, buildRelease } from '../released/build.ts';
 import { PREVIOUS } from '../released/samples.ts';
 import { KubernetesCluster, kubernetesProblem } from './cluster.ts';
-import { PODS } from './daemon-set.ts';
+import { daemonPods } from './daemon-set.ts';
 import { helmProblem } from './helm.ts';
 import { STEP_MS } from './node.ts';
 import { ScriptedNodes } from './scripted-nodes.ts';
@@ -43,10 +43,12 @@ async function rollouts(t: Test): Promise<void> {
         (pod) => pod.metadata.namespace === 'default' && isReady(pod) && !pod.metadata.deletionTimestamp,
       )
       .map(({ metadata }) => metadata.name);
+  const hookPods = async (): Promise<number> =>
+    (await nodes.pods()).filter(({ metadata }) => metadata.name.startsWith('overlayd-pull-')).length;
   /** Waits until each Node has one ready pod of overlayd, which has this annotation. */
   const rolledOut = (count: number, round?: string): Promise<unknown> =>
     until(`${count} Nodes have the pod of round ${round}`, STEP_MS, async () => {
-      const { items } = await cluster.get<{ items: Awaited<ReturnType<typeof nodes.pods>> }>(PODS);
+      const items = await daemonPods(cluster);
       return (
         items.length === count &&
         items.every((pod) => isReady(pod) && pod.metadata.annotations?.['round'] === round)
@@ -71,7 +73,12 @@ async function rollouts(t: Test): Promise<void> {
     await cluster.installChart({ podAnnotations: { round: '1' } }, '--reuse-values');
     await rolledOut(3, '1');
     t.strictSame(await userPods(), running);
+    t.ok(await hookPods(), 'the hook has found room');
   });
+
+  await t.test("the release's default for encrypted does not count as written", (t) =>
+    checkOldDefault(t, cluster),
+  );
 
   await t.test('a rollout ends while Nodes join, and evicts no pod', async (t) => {
     nodes.startMs = 1_500;
@@ -88,7 +95,7 @@ async function rollouts(t: Test): Promise<void> {
     t.strictSame(await userPods(), running);
   });
 
-  await t.test("Helm's output names a value that has no effect", (t) => checkNotes(t, cluster));
+  await t.test('the chart obeys or refuses the values for the network', (t) => checkValues(t, cluster));
 
   await t.test('with maxSurge, a rollout ends too, and evicts pods as the manual says', async (t) => {
     const updateStrategy = { rollingUpdate: { maxSurge: 1, maxUnavailable: 0 } };
@@ -114,17 +121,56 @@ function userPod(name: string, node: string, requests: object, app = 'db'): obje
   };
 }
 
-async function checkNotes(t: Test, cluster: KubernetesCluster): Promise<void> {
-  const notesOf = (values: object): Promise<string> => cluster.installChart(values, '--dry-run=server');
-  t.match(await notesOf({ encrypted: true }), /^The values encrypted and podSubnet have no effect on/m);
-  const network = JSON.stringify({ encrypted: false, subnets: ['10.244.0.0/16', 'fd00:244::/56'] });
+async function describeNetwork(cluster: KubernetesCluster, encrypted: boolean): Promise<void> {
+  const network = JSON.stringify({ encrypted, subnets: ['10.244.0.0/16', 'fd00:244::/56'] });
   await cluster.send('PATCH', SECRET, { data: { network: btoa(network) } });
-  const changed = await notesOf({ encrypted: true, podSubnet: '10.32.0.0/12' });
-  t.match(changed, 'WARNING: encrypted=true has no effect. The existing pod network is NOT encrypted.');
-  t.match(changed, 'overlayd networks update pods --encrypted');
+}
+
+/** The variable in a DaemonSet that Helm prints, unless it is in a comment. */
+const variable = (value = ''): RegExp =>
+  new RegExp(`^ +- \\{ name: OVERLAYD_ENCRYPTED, value: '${value}`, 'm');
+
+/** Until 0.10.0: the values are those of 0.8.0, whose default was false. */
+async function checkOldDefault(t: Test, cluster: KubernetesCluster): Promise<void> {
+  const upgrade = (values: object): Promise<string> =>
+    cluster.installChart(values, '--reuse-values', '--dry-run=server');
+  t.match(await upgrade({}), variable('false'), 'it stays until the network exists');
+  for (const encrypted of [false, true]) {
+    await describeNetwork(cluster, encrypted);
+    const output = await upgrade({});
+    t.notMatch(output, variable());
+    t.match(
+      output,
+      encrypted ? /stays encrypted.\nThe value encrypted=false counts as/ : 'stays unencrypted',
+    );
+  }
+  t.match(await upgrade({ encrypted: false, recreateNetwork: true }), variable('false'));
+}
+
+async function checkValues(t: Test, cluster: KubernetesCluster): Promise<void> {
+  const upgrade = (values: object): Promise<string> => cluster.installChart(values, '--dry-run=server');
+  await describeNetwork(cluster, false);
+  t.match(await upgrade({}), /stays unencrypted.*overlayd networks update pods --encrypted/s);
+  t.match(await upgrade({ encrypted: false }), 'the pod network does not encrypt');
+  t.match(await upgrade({ encrypted: true }), 'The Nodes encrypt the existing pod network');
+
+  await describeNetwork(cluster, true);
   t.match(
-    changed,
-    'WARNING: podSubnet=10.32.0.0/12 has no effect. The existing pod network has 10.244.0.0/16,',
+    await upgrade({ podSubnet: 'FD00:244::/56,10.244.0.0/16' }),
+    'The pod network stays encrypted.\n\n',
   );
-  t.notMatch(await notesOf({ podSubnet: 'FD00:244::/56,10.244.0.0/16' }), /no effect/);
+  const refused: [values: object, reason: string][] = [
+    [{ encrypted: false }, 'encrypted is false, but the existing pod network is encrypted.'],
+    [
+      { podSubnet: '10.32.0.0/12' },
+      'podSubnet is 10.32.0.0/12, but the existing pod network has 10.244.0.0/16,',
+    ],
+  ];
+  for (const [values, reason] of refused) {
+    await t.rejects(upgrade(values), { message: new RegExp(`${reason}.*--set recreateNetwork=true`) });
+    t.match(
+      await upgrade({ ...values, recreateNetwork: true }),
+      new RegExp(`${reason}.*networks rm pods`, 's'),
+    );
+  }
 }

@@ -1,4 +1,7 @@
-/** Nodes without a machine, for tests of the scheduler and the controllers. A loop plays their kubelets. */
+/**
+ * Nodes without a machine, for tests of the scheduler and the controllers. A loop plays their kubelets,
+ * on which each Job succeeds at once.
+ */
 import { sleep } from '../../agent/demo/process.ts';
 import type { KubernetesCluster } from './cluster.ts';
 import { isReady } from './workloads.ts';
@@ -56,6 +59,8 @@ export class ScriptedNodes {
     const path = `/api/v1/namespaces/${namespace}/pods/${name}`;
     if (!this.#seenMs.has(path)) this.#seenMs.set(path, Date.now());
     if (deletionTimestamp !== undefined) await this.#cluster.send('DELETE', path, { gracePeriodSeconds: 0 });
+    else if (pod.metadata.labels?.['job-name'] !== undefined)
+      await this.#cluster.send('PATCH', `${path}/status`, { status: { phase: 'Succeeded' } });
     else if (!isReady(pod) && Date.now() - this.#seenMs.get(path)! >= this.startMs) {
       const now = new Date(Date.now() + offsetMs).toISOString().replace(/\.\d+/, '');
       const conditions = [{ type: 'Ready', status: 'True', lastTransitionTime: now }];

@@ -141,7 +141,7 @@ export async function checkBulkTraffic(
   const first = await pods.client.order('download', request);
   t.equal(first.bytes, MEBIBYTES << 20);
 
-  const staysInKernel = settings.isEncrypted !== true && settings.hasFastPath !== false;
+  const staysInKernel = settings.isEncrypted === false && settings.hasFastPath !== false;
   for (const node of staysInKernel ? cluster.nodes : []) {
     const count = async (): Promise<{ all: number; kernel: number }> => {
       const { frames, fastPath } = await statusOf(cluster, node);

@@ -33,15 +33,23 @@ export interface PodObject {
   readonly metadata: {
     readonly name: string;
     readonly namespace: string;
+    readonly labels?: Readonly<Record<string, string>>;
     readonly annotations?: Readonly<Record<string, string>>;
     readonly deletionTimestamp?: string;
   };
-  readonly spec: { readonly nodeName?: string };
+  readonly spec: {
+    readonly nodeName?: string;
+    readonly ephemeralContainers?: readonly { readonly name: string; readonly image: string }[];
+  };
   readonly status: {
     readonly podIP?: string;
     readonly podIPs?: readonly { readonly ip: string }[];
     readonly conditions?: readonly Condition[];
     readonly containerStatuses?: readonly { readonly restartCount: number }[];
+    readonly ephemeralContainerStatuses?: readonly {
+      readonly name: string;
+      readonly state: { readonly terminated?: { readonly exitCode: number } };
+    }[];
   };
 }
 

@@ -60,9 +60,9 @@ class Cluster {
   readonly #args: readonly string[];
   #pods = 0;
 
-  constructor(nodes: KubernetesNodes, fastPath: string) {
+  constructor(nodes: KubernetesNodes, flags: readonly string[]) {
     this.nodes = nodes;
-    this.#args = ['--pod-subnet', SUBNET, '--fast-path', fastPath];
+    this.#args = ['--pod-subnet', SUBNET, ...flags];
   }
 
   async start(index: number, host: Host): Promise<void> {
@@ -263,10 +263,10 @@ async function checkContainer(t: Test, cluster: Cluster, web: Pod, api: Pod, too
   }
 }
 
-async function check(t: Test, fastPath: string): Promise<void> {
+async function check(t: Test, flags: readonly string[]): Promise<void> {
   const nodes = await KubernetesNodes.open(t);
   const { server } = nodes;
-  const cluster = new Cluster(nodes, fastPath);
+  const cluster = new Cluster(nodes, flags);
   for (const [name, labels] of Object.entries(WORLD.namespaces))
     server.put('namespaces', { metadata: { name, labels } });
   for (const policy of WORLD.policies) server.put('networkpolicies', policy);
@@ -347,7 +347,9 @@ async function check(t: Test, fastPath: string): Promise<void> {
   t.ok(await tool.probe.reach({ to: db.ip, port: 80, protocol: 'UDP' }), 'other clients keep their rights');
 }
 
-for (const fastPath of withSoak(['on'], ['off']))
-  netnsTest(`NetworkPolicy is enforced, with the fast path ${fastPath}`, FAST_PATH_PROGRAMS, (t) =>
-    check(t, fastPath),
+// The fast path carries traffic between Nodes only without encryption. The gate runs the default in
+// test/kubernetes.
+for (const flags of withSoak(['--fast-path=on --unencrypted'], ['--fast-path=on', '--fast-path=off']))
+  netnsTest(`NetworkPolicy is enforced, with ${flags}`, FAST_PATH_PROGRAMS, (t) =>
+    check(t, flags.split(' ')),
   );

@@ -71,7 +71,7 @@ async function formsAndOutlastsOutage(t: Test): Promise<void> {
   server.put('servicecidrs', { metadata: { name: 'kubernetes' }, spec: { cidrs } });
   mkdirSync(stateOf(hosts[0]!), { mode: 0o755 });
   server.forbidden.add('patch secrets');
-  const [a, b] = hosts.map((host) => nodes.start(host, '--encrypted')) as [Daemon, Daemon];
+  const [a, b] = hosts.map((host) => nodes.start(host)) as [Daemon, Daemon];
   for (const daemon of [a, b]) await finding(daemon, /lacks the RBAC right to patch secrets/);
   t.match(await a.status(), { ready: false, notReady: 'not-admitted', cluster: { access: 'closed' } });
   t.match(await a.client('status'), {
@@ -225,7 +225,7 @@ async function founderReimagedWhileBackupIsDown(t: Test): Promise<void> {
 
 async function joinsExistingCluster(t: Test): Promise<void> {
   const nodes = await KubernetesNodes.open(t);
-  const old = nodes.startOutside('--init', '--encrypted');
+  const old = nodes.startOutside('--init');
   await old.ready();
   const invite = (daemon: Daemon, ttlSeconds: number) =>
     apiOf(daemon).ask(clusterApi.invite, { body: { reusable: true, admin: true, ttlSeconds } });
@@ -258,6 +258,32 @@ async function joinsExistingCluster(t: Test): Promise<void> {
   await until('h3 knows all members', WAIT_MS, async () => (await membersOf(first)).join() === 'h2,h3,h4,h5');
 }
 
+async function keepsOrEncrypts(t: Test): Promise<void> {
+  const nodes = await KubernetesNodes.open(t);
+  let daemons = [nodes.addNode(), nodes.addNode()].map((host) => nodes.start(host, '--unencrypted'));
+  const [near, far] = await Promise.all(daemons.map((daemon) => nodes.addPod(daemon)));
+  const rollOut = async (...flags: string[]): Promise<void> => {
+    await Promise.all(daemons.map((daemon) => daemon.stop()));
+    daemons = daemons.map(({ host }) => nodes.start(host, ...flags));
+    await Promise.all(daemons.map((daemon) => daemon.ready(1)));
+    await reaches(near!.namespace, far!.ip);
+  };
+
+  await rollOut();
+  for (const daemon of daemons)
+    t.match(await daemon.status(), { networks: [{ encrypted: false }], kubernetes: { problem: undefined } });
+
+  await rollOut('--encrypted');
+  for (const daemon of daemons)
+    await until(
+      `${daemon.host.name} encrypts`,
+      WAIT_MS,
+      async () => (await daemon.status()).networks[0]?.encrypted,
+    );
+  await reaches(near!.namespace, far!.ip);
+  await until('the Secret says so', WAIT_MS, () => nodes.secret()['network']?.includes('"encrypted":true'));
+}
+
 async function onlyNodeReimaged(t: Test): Promise<void> {
   const nodes = await KubernetesNodes.open(t);
   const [only] = (await startNodes(nodes, 1)) as [Daemon];
@@ -279,6 +305,7 @@ const SCENARIOS = withSoak(
       'Nodes join an existing cluster, also after the token has expired and its issuer is gone',
       joinsExistingCluster,
     ],
+    ['an unencrypted pod network stays so, until the manifest asks for encryption', keepsOrEncrypts],
   ],
   [
     ['two Nodes are deleted together, and one keeps the copy of the other’s ranges', twoNodesDeleted],

@@ -49,8 +49,8 @@ function installationOf(text: string): Installation {
   return { objects, pod, container: pod.containers[0] };
 }
 
-function template(values: object): SpawnSyncReturns<string> {
-  const args = ['template', 'any-name', CHART, '--namespace=any-namespace', '--values=-'];
+function template(values: object, flag = '--no-hooks'): SpawnSyncReturns<string> {
+  const args = ['template', 'any-name', CHART, '--namespace=any-namespace', '--values=-', flag];
   return spawnSync(HELM, args, { input: JSON.stringify(values), encoding: 'utf8' });
 }
 
@@ -139,6 +139,35 @@ rootTest('the values reach the pod and the daemon', helmProblem(), async (t) => 
     'fast-path': 'off',
     'metrics-addr': '127.0.0.1:9500',
   });
+});
+
+rootTest('only a written value of encrypted reaches the daemon', helmProblem(), async (t) => {
+  for (const encrypted of [undefined, false, true])
+    t.equal(readEnvironment(environmentOf(render({ encrypted }).container))['encrypted'], encrypted);
+});
+
+rootTest('the hook pulls the image first, unless the old pod stays anyway', helmProblem(), async (t) => {
+  const hook = (values: object): string => template(values, '--show-only=templates/pull-image.yaml').stdout;
+  const tolerations = [{ operator: 'Exists' }, { key: 'role', operator: 'Exists' }];
+  const env = { KUBERNETES_SERVICE_HOST: '192.0.2.9', OVERLAYD_LOG_LEVEL: 'debug' };
+  const text = hook({ image: { repository: 'registry.example/overlayd' }, tolerations, env });
+  const job = parseAllDocuments(text).at(-1)!.toJS() as {
+    spec: { template: { spec: PodSpec & { tolerations: { key?: string }[] } } };
+  };
+  const pod = job.spec.template.spec;
+  t.strictSame(environmentOf(pod.containers[0]), {
+    IMAGE: `registry.example/overlayd:${VERSION}`,
+    PULL_POLICY: 'IfNotPresent',
+    KUBERNETES_SERVICE_HOST: '192.0.2.9',
+  });
+  t.strictSame(pod.tolerations.at(-1), tolerations[1]);
+  t.ok(
+    pod.tolerations.every(({ key }) => key !== undefined),
+    'the Job avoids a Node that is down',
+  );
+  t.notMatch(text, '$(', 'the kubelet expands nothing in the script');
+  t.equal(hook({ image: { pullFirst: false } }), '');
+  t.equal(hook({ updateStrategy: { rollingUpdate: { maxSurge: 1, maxUnavailable: 0 } } }), '');
 });
 
 rootTest('the usual values place the pod, and choose the strategy', helmProblem(), async (t) => {

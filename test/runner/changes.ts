@@ -7,6 +7,7 @@ import type { Job } from './suites.ts';
 const MAIN_TESTS: readonly (readonly [changed: RegExp, test: string])[] = [
   [/^(agent\/runtimes\/kubernetes|packaging\/(helm|kubernetes))\//, 'kubernetes/pod-network'],
   [/^packaging\/(helm|kubernetes)\//, 'packaging/kubernetes'],
+  [/^packaging\/helm\//, 'kubernetes/upgrade'],
   [/^(packaging\/(?!helm|kubernetes)|agent\/uninstall\/)/, 'packaging/deb'],
   [/^packaging\/(rpm\.sh|overlayd\.spec)/, 'packaging/rpm'],
   [/^packaging\/upgrade-check/, 'packaging/upgrade-check'],

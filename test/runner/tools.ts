@@ -192,7 +192,7 @@ const RUNTIMES = [
     name: 'helm',
     what: 'Helm',
     files:
-      /^test\/(packaging\/kubernetes|kubernetes\/rollout|soak\/(release|kubernetes-(kubeadm|adoption|upgrade)))\./,
+      /^test\/(packaging\/kubernetes|kubernetes\/(rollout|upgrade)|soak\/(release|kubernetes-(kubeadm|adoption|upgrade|runtime)))\./,
     script: 'conda-program.sh',
     args: ['kubernetes-helm=4', 'helm'],
   },

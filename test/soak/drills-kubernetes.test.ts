@@ -1,5 +1,6 @@
 /** Drills for the settings of the pod network, with a real daemon and the fake API server. */
 import { runDrill } from '../drills/drill.ts';
+import type { Fix } from '../drills/drill.ts';
 import { Terminal } from '../drills/terminal.ts';
 import type { NetworkDetail } from '../../agent/overlay/networks/schemas.ts';
 import { netnsTest } from '../netns/guard.ts';
@@ -21,6 +22,11 @@ netnsTest('the pod network', ['ping', 'sysctl', 'iptables'], async (t) => {
     await daemon.ready();
   };
   const pods = (): Promise<NetworkDetail> => daemon.json('networks', 'inspect', 'pods');
+  const recreate = async (fix: Fix): Promise<void> => {
+    await fix.typeAll();
+    await fix.do(/delete all pods/, pod.remove);
+    pod = await nodes.addPod(daemon);
+  };
 
   await t.test('the policy mode is turned off', (t) =>
     runDrill(t, {
@@ -32,13 +38,14 @@ netnsTest('the pod network', ['ping', 'sysctl', 'iptables'], async (t) => {
     }),
   );
 
-  await t.test('the manifest turns encryption on', async (t) => {
-    await rollOut('--pod-subnet', '10.200.0.0/16', '--encrypted');
+  await t.test('the manifest turns encryption off', async (t) => {
+    await rollOut('--pod-subnet', '10.200.0.0/16', '--unencrypted');
     await runDrill(t, {
       at,
       check: 'kubernetes',
-      what: /is NOT encrypted/,
-      works: async () => (await pods()).encrypted && pings(host, pod.ip),
+      what: /is encrypted, but the manifest/,
+      works: async () => !(await pods()).encrypted && pings(host, pod.ip),
+      follow: recreate,
     });
   });
 
@@ -49,11 +56,7 @@ netnsTest('the pod network', ['ping', 'sysctl', 'iptables'], async (t) => {
       check: 'kubernetes',
       what: /has the subnet 10\.200\.0\.0\/16, but the manifest/,
       works: async () => (await pods()).subnet === '10.200.0.0/15' && pings(host, pod.ip),
-      async follow(fix) {
-        await fix.typeAll();
-        await fix.do(/delete all pods/, pod.remove);
-        pod = await nodes.addPod(daemon);
-      },
+      follow: recreate,
     });
   });
 });

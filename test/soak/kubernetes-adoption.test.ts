@@ -1,6 +1,5 @@
 /** Helm takes over a cluster that runs the previous release's manifest and image, with a Docker host. */
-import { join } from 'node:path';
-import { runNow, until } from '../../agent/demo/process.ts';
+import { until } from '../../agent/demo/process.ts';
 import { checkChartUpgrade, keepingSecret } from '../kubernetes/chart-steps.ts';
 import { KubernetesCluster, kubernetesProblem } from '../kubernetes/cluster.ts';
 import { daemonIsReady } from '../kubernetes/daemon-set.ts';
@@ -8,25 +7,18 @@ import { joinDockerHost } from '../kubernetes/docker-steps.ts';
 import { helmProblem } from '../kubernetes/helm.ts';
 import { STEP_MS } from '../kubernetes/node.ts';
 import { rolledOut } from '../kubernetes/operation-steps.ts';
+import { importPreviousRelease } from '../kubernetes/previous-release.ts';
 import { startPods } from '../kubernetes/workloads.ts';
 import { rootTest } from '../netns/guard.ts';
-import { buildProblem, buildRelease } from '../released/build.ts';
+import { buildProblem } from '../released/build.ts';
 import { PREVIOUS } from '../released/samples.ts';
-
-async function installRelease(cluster: KubernetesCluster, packaging: string): Promise<void> {
-  const archive = join(cluster.testbed.scratch, 'release.tar');
-  runNow([join(packaging, 'image.sh'), archive]);
-  for (const node of cluster.nodes) await node.importImage(archive);
-  await cluster.kubectl('apply', '-f', join(packaging, 'kubernetes/overlayd.yaml'));
-  await rolledOut(cluster);
-}
 
 const problem = kubernetesProblem() ?? helmProblem() ?? buildProblem(PREVIOUS);
 rootTest('the chart adopts and upgrades an installation of the previous release', problem, async (t) => {
-  const packaging = join(buildRelease(PREVIOUS), '../../../packaging');
   const cluster = await new KubernetesCluster(t, { proxyMode: 'iptables' }).start();
   const [first, second] = cluster.nodes;
-  await installRelease(cluster, packaging);
+  await cluster.kubectl('apply', '-f', (await importPreviousRelease(cluster)).manifest);
+  await rolledOut(cluster);
   const [client, far] = await startPods(cluster, [
     { name: 'client', node: first },
     { name: 'far', node: second },
@@ -52,6 +44,9 @@ rootTest('the chart adopts and upgrades an installation of the previous release'
       return (await daemonIsReady(cluster, node)).peers.alive === 2;
     });
   t.strictSame(await keys(), before, 'every host is still a member, with the same key');
+  const variable = ['-n', 'kube-system', 'set', 'env', 'ds/overlayd', '--list'];
+  t.notMatch(await cluster.kubectl(...variable), 'ENCRYPTED=false', "the old manifest's setting is gone");
+  t.match((await daemonIsReady(cluster, first)).networks, [{ name: 'pods', encrypted: false }]);
   t.ok(await client.reach({ to: far.ip, port: 80 }, 'far'), 'the old pods reach each other');
   const [fresh] = await startPods(cluster, [{ name: 'fresh', node: second }]);
   t.ok(await fresh.reach({ to: container.ipv4, port: 80 }, 'db'), 'a new pod reaches the container');

@@ -2,8 +2,8 @@
  * The network of the pods: its creation, and the comparison of its settings with those of the manifest.
  *
  * The manifest's settings apply when the network is created, and the keeper creates it again after an
- * operator has removed it. A changed manifest does not encrypt the network, because a rollback could not undo
- * that.
+ * operator has removed it. A manifest that asks for encryption also encrypts an existing network. A manifest
+ * without that setting accepts an existing network of either kind.
  */
 import {
   cidrWithin,
@@ -18,7 +18,7 @@ import {
 import type { Prefix } from '../../../proto/prefix.ts';
 import { RANGES_LABEL } from '../../overlay/ipam/pod-cidrs.ts';
 import type { Networks } from '../../overlay/networks/interface.ts';
-import { encryptCommand, optionLabels, optionOf } from '../../overlay/networks/options.ts';
+import { optionLabels, optionOf } from '../../overlay/networks/options.ts';
 import { RECREATE_POD_NETWORK } from '../../overlay/networks/subnets/route-overlaps.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
@@ -42,6 +42,8 @@ export interface PodNetworkParts {
   readonly subnets: readonly string[] | undefined;
   readonly isEncrypted: boolean | undefined;
   readonly networks: Pick<Networks, 'find' | 'create' | 'confirmSubnets'>;
+  /** Encrypts the existing network on all hosts. Throws OverlaydError. */
+  readonly encrypt: () => void;
   readonly nodes: ReadonlyMap<string, KubernetesNode>;
   /** Undefined until the API server has answered. */
   readonly serviceSubnets: () => readonly string[] | undefined;
@@ -60,7 +62,7 @@ export class PodNetwork {
     return this.#parts.networks.find(POD_NETWORK) !== undefined;
   }
 
-  /** The settings that the manifest cannot change, as packaging/helm/templates/NOTES.txt reads them. */
+  /** The settings of the network, as packaging/helm/templates/_network.tpl reads them. */
   get settings(): string | undefined {
     const network = this.#parts.networks.find(POD_NETWORK);
     return network && JSON.stringify({ encrypted: network.encrypted, subnets: this.#subnets() });
@@ -92,6 +94,12 @@ export class PodNetwork {
     });
   }
 
+  /** Encrypts the existing network if the manifest asks for that. Throws OverlaydError. */
+  applyEncryption(): void {
+    const { networks, isEncrypted, encrypt } = this.#parts;
+    if (isEncrypted === true && networks.find(POD_NETWORK)?.encrypted === false) encrypt();
+  }
+
   /**
    * Confirms the network's subnets that the manifest or the podCIDRs give, whichever Node has created it.
    * Throws OverlaydError.
@@ -110,31 +118,22 @@ export class PodNetwork {
     const network = networks.find(POD_NETWORK);
     if (network === undefined) return [];
     const found: Finding[] = [];
-    const add = (severity: Finding['severity'], has: string, wants: string, cure: string): number =>
+    const add = (has: string, wants: string, cure: string): number =>
       found.push({
         check: 'kubernetes',
-        severity,
+        severity: 'warn',
         what: `network "${POD_NETWORK}" ${has}, but the manifest ${wants}`,
         cure: `This setting applies only when the network is created. ${cure}`,
       });
-    if (isEncrypted === true && !network.encrypted)
-      add(
-        'error',
-        'is NOT encrypted',
-        'turns encryption on',
-        `When the rollout has ended, run ${encryptCommand(POD_NETWORK)}. The pods keep running.`,
-      );
     if (isEncrypted === false && network.encrypted)
       add(
-        'warn',
         'is encrypted',
         'turns encryption off',
-        `Turn encryption on in the manifest, or recreate the network. ${RECREATE_POD_NETWORK}`,
+        `Remove the setting from the manifest, or recreate the network. ${RECREATE_POD_NETWORK}`,
       );
     const subnets = this.#subnets();
     if (wanted !== undefined && wanted.toSorted().join() !== subnets.toSorted().join())
       add(
-        'warn',
         `has the subnet ${subnets.join(', ')}`,
         `sets ${wanted.join(', ')}`,
         `Restore the earlier value, or recreate the network. ${RECREATE_POD_NETWORK}`,

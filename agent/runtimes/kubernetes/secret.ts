@@ -8,7 +8,7 @@
  * - `node.NAME`: the public key with which that Node is a member. A host that is not listed with its key is
  *   never removed.
  * - `cidr.NAME`: the pod addresses that this Node claims (claims.ts).
- * - `network`: the settings of the pod network, from which the chart learns that a value has no effect.
+ * - `network`: the settings of the pod network, with which the chart compares its values.
  */
 import { z } from 'zod';
 import { OverlaydError } from '../../platform/base/errors.ts';

@@ -1,9 +1,9 @@
 {{- /* "npm run manifest" copies the YAML comments of the templates into the plain manifest. */ -}}
 {{- include "overlayd.checkValues" .Values -}}
-{{- $image := .Values.image -}}
+{{- $image := include "overlayd.image" . | fromJson -}}
+{{- $network := include "overlayd.network" . | fromJson -}}
 {{- $metrics := .Values.metrics -}}
-{{- /* A name without a registry would be pulled from Docker Hub, where this project has no image. */ -}}
-{{- $pullPolicy := eq $image.repository "overlayd" | ternary "Never" "IfNotPresent" -}}
+{{- $running := lookup "apps/v1" "DaemonSet" "kube-system" "overlayd" -}}
 {{- /* An empty host means the Node's address. An absent one would keep the host of an adopted DaemonSet. */ -}}
 {{- $probeHost := $metrics.enabled | ternary "''" "127.0.0.1" -}}
 apiVersion: apps/v1
@@ -16,7 +16,7 @@ spec:
   updateStrategy: {{ include "overlayd.updateStrategy" .Values }}
   # Set no "minReadySeconds", which can stall a rollout. The startup probe waits for ten seconds instead.
   {{- /* A DaemonSet that Helm adopts from an earlier manifest would keep its value. */}}
-  {{- if dig "spec" "minReadySeconds" 0 (lookup "apps/v1" "DaemonSet" "kube-system" "overlayd") }}
+  {{- if dig "spec" "minReadySeconds" 0 $running }}
   minReadySeconds: 0
   {{- end }}
   template:
@@ -44,16 +44,22 @@ spec:
       {{- end }}
       containers:
         - name: overlayd
-          {{- if eq $pullPolicy "Never" }}
+          {{- if eq $image.pullPolicy "Never" }}
           # Import this image on every node. Or put a registry's name before it, and remove the second line.
           {{- end }}
-          image: {{ $image.repository }}:{{ $image.tag | default .Chart.AppVersion }}
-          imagePullPolicy: {{ $image.pullPolicy | default $pullPolicy }}
+          image: {{ $image.name }}
+          imagePullPolicy: {{ $image.pullPolicy }}
           args: [run, --kubernetes]
           env:
-            # Encrypts the traffic between pods on different nodes. After the first apply, also run
-            # "overlayd networks update pods --encrypted".
-            - { name: OVERLAYD_ENCRYPTED, value: '{{ .Values.encrypted }}' }
+            # A new pod network is encrypted unless this is 'false'. With 'true', an existing one becomes encrypted too.
+            {{- if hasKey $network "wanted" }}
+            - { name: OVERLAYD_ENCRYPTED, value: '{{ $network.wanted }}' }
+            {{- else if and .Release.IsInstall $running }}
+            {{- /* A DaemonSet that Helm adopts from a manifest would keep its value. */}}
+            - { name: OVERLAYD_ENCRYPTED, value: '' }
+            {{- else }}
+            # - { name: OVERLAYD_ENCRYPTED, value: 'false' }
+            {{- end }}
             # The default is the /16 around the first Node's podCIDR. Set it to the clusterCIDR if that is larger.
             {{- with .Values.podSubnet }}
             - { name: OVERLAYD_POD_SUBNET, value: {{ quote . }} }

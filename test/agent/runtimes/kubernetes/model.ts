@@ -249,6 +249,7 @@ export class Model {
         return host.ledger?.hasPods === true;
       },
       create: async () => void (host.ledger!.hasPods = true),
+      applyEncryption: () => undefined,
     };
     void host.secret?.collection.close();
     const secret = (host.secret = new ClusterSecret(this.#api, 'kube-system'));

@@ -10,6 +10,7 @@ function partsOf(podCidrs: readonly string[][], more: Partial<PodNetworkParts> =
     subnets: undefined,
     isEncrypted: undefined,
     networks: new FakeNetworks(),
+    encrypt: () => undefined,
     nodes: new Map(podCidrs.map((cidrs, i) => [`n${i}`, { podCidrs: cidrs, isReady: false, addresses: [] }])),
     serviceSubnets: () => ['10.96.0.0/12'],
     ...more,
@@ -89,9 +90,7 @@ void tap.test('settings that the existing network does not have are findings', a
   await new PodNetwork(parts).create();
   const findingsWith = (more: Partial<PodNetworkParts>) => new PodNetwork({ ...parts, ...more }).findings();
   t.same(findingsWith({ subnets: ['10.200.0.0/16'] }), []);
-  t.match(findingsWith({ isEncrypted: true }), [
-    { severity: 'error', what: /is NOT encrypted/, cure: /networks update pods --encrypted/ },
-  ]);
+  t.same(findingsWith({ isEncrypted: undefined }), []);
   t.match(findingsWith({ subnets: ['10.9.0.0/16'] }), [{ what: /but the manifest sets 10\.9\.0\.0\/16/ }]);
   t.match(findingsWith({ nodes: partsOf([['10.7.0.0/24']]).nodes }), [
     { what: /podCIDR 10\.7\.0\.0\/24 of this Node is outside/ },
@@ -101,6 +100,25 @@ void tap.test('settings that the existing network does not have are findings', a
   const networks = new FakeNetworks();
   await networks.create({ name: 'pods', subnet: '10.200.0.0/16' });
   t.match(findingsWith({ networks }), [{ what: /NetworkPolicy objects are not enforced/ }]);
+});
+
+void tap.test('only a written setting encrypts an existing network, or contradicts it', async (t) => {
+  const cases: [has: boolean, written: boolean | undefined, updates: number, findings: number][] = [
+    [false, undefined, 0, 0],
+    [false, false, 0, 0],
+    [false, true, 1, 0],
+    [true, undefined, 0, 0],
+    [true, false, 0, 1],
+    [true, true, 0, 0],
+  ];
+  for (const [encrypted, isEncrypted, ...expected] of cases) {
+    let updates = 0;
+    const parts = partsOf([[]], { isEncrypted, encrypt: () => void updates++ });
+    await parts.networks.create({ name: 'pods', subnet: '10.244.0.0/16', encrypted });
+    const network = new PodNetwork(parts);
+    network.applyEncryption();
+    t.same([updates, network.conflicts().length], expected, `${encrypted}, written as ${isEncrypted}`);
+  }
 });
 
 void tap.test('the default subnet is the clusterCIDR of k3s and of Kubespray', async (t) => {
