@@ -1,4 +1,4 @@
-/** New networks are encrypted, stored ones keep their setting, and neither loses routes or its MTU unnoticed. */
+/** New networks are encrypted, stored ones keep their setting, and no route is cut unnoticed. */
 import t from 'tap';
 import type { Test } from 'tap';
 import { networksApi } from '../../agent/overlay/networks/commands/api.ts';

@@ -50,7 +50,7 @@ export type DockerState = NonNullable<NetworkDetail['docker']>;
 export interface RemovalOptions {
   /** Without this, a network is not removed while any host has endpoints on it. */
   readonly force: boolean;
-  /** The network was created before its whole request was known, so its successor may have less protection. */
+  /** The network was created before its labels were known, so its successor may have less protection. */
   readonly isProvisional?: boolean;
 }
 

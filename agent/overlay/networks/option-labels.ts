@@ -1,5 +1,5 @@
 /**
- * Reads network options from labels such as `overlayd.encrypted=false`. Podman's Docker API passes a network's
+ * Reads network options from labels such as `overlayd.policy=deny`. Podman's Docker API passes a network's
  * labels to the plugin, but drops its options. An unknown label with this prefix is an error, so that a typo
  * is not ignored.
  */
