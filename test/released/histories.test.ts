@@ -60,7 +60,10 @@ await t.test('lost encryption is reported beside a host of the previous release'
   };
   // The newcomer c learns of the removal only from the state that the release has stored.
   const passedOn = 'wait 75; retire a b; restart a; wait 12; join a c';
-  test.ok(await isReported(`rm a red; create a red; ${passedOn}`), 'the release has recreated the network');
+  test.ok(
+    await isReported(`rm a red; create a red encrypted=false; ${passedOn}`),
+    'the release has recreated the network',
+  );
   test.notOk(
     await isReported(`rm b red; create b red encrypted=false; confirm b red; ${passedOn}`),
     'it keeps a confirmation',

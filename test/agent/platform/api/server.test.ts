@@ -33,6 +33,7 @@ const BODIES: Readonly<Record<string, object | string>> = {
   '/v1/previews/publish/overlay': { ports: [{ protocol: 'tcp', hostPort: 8080, port: 80 }] },
   '/v1/networks/overlay/update': { mesh: true },
   '/v1/networks/overlay/rules': { entries: [{ name: 'db', allow: ['api:5432'] }] },
+  '/v1/network-updates': { networks: ['overlay', 'blue'], update: { mesh: true } },
   '/v1/networks/overlay/attach': { tap: 'blue0' },
   '/v1/networks/overlay/detach': { force: true },
   '/v1/networks/overlay/docker-range': { size: 256 },
