@@ -11,7 +11,7 @@ import { unencryptedOption } from '../platform/cli/unencrypted.ts';
 
 const SPEC_HELP = `
 SPEC = name=NAME,vni=N[,subnet=CIDR]...[,gateway=IP]...
-       [,ip-range=CIDR][,tap=IFNAME][,mtu=N][,encrypted]
+       [,ip-range=CIDR][,tap=IFNAME][,mtu=N][,encrypted[=false]]
        subnet and gateway may each appear twice: once for IPv4, once for IPv6
 Flags override environment variables (OVERLAYD_ADVERTISE_ADDR, …; separate list items with spaces), which override the file.
 On SIGTERM or SIGINT, overlayd stops and keeps the interfaces of containers; a second signal stops it immediately. It leaves the cluster only if this host has no containers and no mesh ports. SIGHUP reloads the configuration.`;

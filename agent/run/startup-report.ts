@@ -2,6 +2,7 @@
 import { VERSION } from '../platform/base/version.ts';
 import { formatHostPort } from '../platform/config/address.ts';
 import { announcedAddresses, isBehindRouter } from '../platform/config/advertise.ts';
+import { loweredMtuText } from '../platform/config/network-encryption.ts';
 import type { RunConfig } from '../platform/config/run-config.ts';
 import type { Dataplane, OpenedTap } from '../datapath/dataplane/dataplane.ts';
 import type { DockerSide } from '../runtimes/docker/docker.ts';
@@ -46,6 +47,7 @@ export function startupReport(parts: ReportParts): StartupReport {
     gossipEncryption,
     warnings: [
       ...config.networks.flatMap((network) => overlapWarnings(network)),
+      ...config.networks.flatMap((network) => loweredMtuText(network) ?? []),
       ...(cluster.access === 'closed' ? [] : openClusterWarnings(config)),
     ],
     networks: config.networks.map(({ name, vni, tap, mtu, subnet, subnet6, gateway, ipRange, encrypted }) => {

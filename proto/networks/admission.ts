@@ -9,7 +9,9 @@
  *   1 a definition (proto/state/values/network.ts) ·
  *   2 a removed network: id 16 bytes · its removal (proto/state/values/network-gone.ts) ·
  *   3 an address pool: network id 16 bytes · u8 family · lineage (ms varint, origin text) · varint n · n ×
- *   incarnation u32
+ *   incarnation u32 ·
+ *   4 the default for configured networks, u8 (configured-encryption.ts) ·
+ *   5 a configured network that an update has encrypted: id 16 bytes
  *
  * Entries of other kinds belong to later versions.
  */
@@ -21,6 +23,8 @@ import type { MadeNetwork, NetworkValue } from '../state/values/network.ts';
 import { OWNER_MAX_BYTES } from '../state/wire/messages.ts';
 import { rulesMarkOf, withRulesMark, withoutTimes } from './change-times.ts';
 import type { Labels } from './change-times.ts';
+import { ENCRYPTION_DEFAULTS } from './configured-encryption.ts';
+import type { EncryptionRule } from './configured-encryption.ts';
 import { GONE_MAX, NETWORKS_MAX } from './registry.ts';
 import type { SavedNetworks } from './registry.ts';
 import { subnetsOf } from './resolve.ts';
@@ -43,6 +47,8 @@ export interface Survey {
   readonly networks: readonly NetworkValue[];
   readonly removed: readonly SurveyedRemoval[];
   readonly pools: readonly SurveyedPool[];
+  /** Until 0.10.0: an issuer of 0.8.0 sends none. */
+  readonly encryption?: EncryptionRule;
 }
 
 export interface Clash {
@@ -54,26 +60,31 @@ export interface Clash {
   readonly other: NetworkValue | undefined;
 }
 
-const KIND = { network: 1, removed: 2, pool: 3 } as const;
+const KIND = { network: 1, removed: 2, pool: 3, encryptionDefault: 4, encrypted: 5 } as const;
 const INCARNATIONS_MAX = 8_192;
 
-export function encodeSurvey({ networks, removed, pools }: Survey): Uint8Array[] {
+export function encodeSurvey({ networks, removed, pools, encryption }: Survey): Uint8Array[] {
   const entry = (kind: number, body: Uint8Array): ByteWriter => new ByteWriter().u8(kind).raw(body);
   const poolEntry = ({ network, family, lineage, incarnations }: SurveyedPool): ByteWriter => {
     const listed = incarnations.slice(0, INCARNATIONS_MAX);
     const out = entry(KIND.pool, fromHex(network)).u8(family).varint(lineage.atMs).text(lineage.origin);
     return listed.reduce((writer, incarnation) => writer.u32(incarnation), out.varint(listed.length));
   };
+  const defaults = encryption?.default === undefined ? [] : [ENCRYPTION_DEFAULTS.indexOf(encryption.default)];
   return [
     ...networks.map((network) => entry(KIND.network, encodeNetwork(network))),
     ...removed.map(({ id, record }) => entry(KIND.removed, fromHex(id)).raw(encodeGone(record))),
     ...pools.map(poolEntry),
+    ...defaults.map((index) => entry(KIND.encryptionDefault, Uint8Array.of(index))),
+    ...(encryption?.updated ?? []).map((id) => entry(KIND.encrypted, fromHex(id))),
   ].map((writer) => writer.finish());
 }
 
 /** Throws WireError. */
 export function decodeSurvey(entries: readonly Uint8Array[]): Survey {
   const [networks, removed, pools]: [NetworkValue[], SurveyedRemoval[], SurveyedPool[]] = [[], [], []];
+  const updated: string[] = [];
+  let byDefault: EncryptionRule['default'];
   for (const entry of entries) {
     const r = new ByteReader(entry);
     const kind = r.u8();
@@ -88,9 +99,10 @@ export function decodeSurvey(entries: readonly Uint8Array[]): Survey {
         lineage: { atMs: r.varint(), origin: r.text(OWNER_MAX_BYTES) },
         incarnations: Array.from({ length: r.varint(INCARNATIONS_MAX) }, () => r.u32()),
       });
-    }
+    } else if (kind === KIND.encryptionDefault) byDefault = ENCRYPTION_DEFAULTS[r.u8()] ?? 'tentative';
+    else if (kind === KIND.encrypted) updated.push(toHex(r.take(NETWORK_ID_BYTES)));
   }
-  return { networks, removed, pools };
+  return { networks, removed, pools, ...(byDefault && { encryption: { default: byDefault, updated } }) };
 }
 
 /** The cluster's networks that were created at run time, by id. */

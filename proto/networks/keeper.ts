@@ -50,6 +50,8 @@ export interface KeeperOptions extends RemovalRecordsHost {
   readonly onNewSubnet?: (id: string) => void;
   /** Gets the uses that are in force, and returns the last uses of absent hosts. */
   readonly absentUses?: (uses: readonly HostUse[]) => readonly HostUse[];
+  /** Whether an update has encrypted this configured network. */
+  readonly isUpdated?: (network: ConfiguredNetwork['value']) => boolean;
   /** Two versions of a network have met that were made without knowledge of each other. */
   readonly onMerge?: (merge: Merge) => void;
 }
@@ -262,15 +264,20 @@ export class NetworkKeeper {
     this.step(now);
   }
 
-  /** The networks in the configurations of live hosts. Only a worker itself sees its own, and they lose. */
+  /**
+   * The networks in the configurations of live hosts. Only a worker itself sees its own, and they lose. So
+   * do those of a host that has missed an update.
+   */
   configured(): ConfiguredNetwork[] {
-    const { self, state } = this.#options;
+    const { self, state, isUpdated } = this.#options;
     const isWorker = this.#isWorker;
     const configured: ConfiguredNetwork[] = [];
     for (const { owner, hlc, value: bytes } of state.records(0, TABLE.network)) {
       const value = networkIn(bytes);
-      if (value !== undefined && !isMade(value))
-        configured.push({ owner, hlc: isWorker && owner === self ? HLC_MAX : hlc, value });
+      if (value === undefined || isMade(value)) continue;
+
+      const loses = (isWorker && owner === self) || (!value.encrypted && isUpdated?.(value) === true);
+      configured.push({ owner, hlc: loses ? HLC_MAX : hlc, value });
     }
     return configured;
   }

@@ -46,6 +46,7 @@ export const TABLE = {
   unshared: 26,
   publicAddresses: 27,
   absentHost: 28,
+  configuredEncryption: 29,
 } as const;
 export type Table = (typeof TABLE)[keyof typeof TABLE];
 

@@ -67,7 +67,9 @@ export interface ControlParts {
   readonly keys: Pick<GossipKeys, 'require' | 'isClosed' | 'encryption'>;
   readonly gossip: Pick<Gossip, 'swim' | 'join' | 'joining' | 'leave' | 'isAlone'>;
   /** Undefined until the daemon knows its networks and their containers. No token is used before that. */
-  readonly networks: () => { readonly notices: readonly string[] } | undefined;
+  readonly networks: () =>
+    | { readonly notices: readonly string[]; readonly prepareFounding: (isEncrypted: boolean) => void }
+    | undefined;
   readonly address: () => OwnAddress;
   /** Called after this host has created a cluster. */
   readonly onFounded: () => void;
@@ -323,6 +325,7 @@ export class ClusterControl implements ClusterCommands {
 
   #found(isEncryptedByDefault: boolean, adopt?: readonly Host[]): void {
     const { node, gossip, onFounded, log } = this.#parts;
+    if (adopt === undefined) this.#parts.networks()?.prepareFounding(isEncryptedByDefault);
     enrolmentCommand(() => node.found(monotonicMs(), { isEncryptedByDefault, adopt }));
     node.stopJoining();
     this.#pending = undefined;

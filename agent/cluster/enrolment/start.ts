@@ -2,6 +2,7 @@
  * Decides at the start of the daemon whether this host belongs to a closed cluster, or is to create or join
  * one.
  */
+import { requestOf } from '../../platform/config/cluster-request.ts';
 import type { RunConfig } from '../../platform/config/run-config.ts';
 import { ClusterFile } from '../../platform/store/cluster-file.ts';
 import type { ClusterRequest } from '../../platform/store/cluster-file.ts';
@@ -33,11 +34,6 @@ export function prepareCluster(config: RunConfig, dropAddresses: () => void): Cl
   if (configured === undefined && !config.isKubernetes) return { mode: undefined, configured };
   checkNoFormerPeers(config.stateDir, configured?.type ?? 'join');
   return { mode: 'closed', configured };
-}
-
-function requestOf(config: RunConfig): Exclude<ClusterRequest, { type: 'forget' }> | undefined {
-  if (config.token !== undefined) return { type: 'join', token: config.token };
-  return config.isInit ? { type: 'init', encrypted: config.isEncryptedByDefault } : undefined;
 }
 
 /** Whether a daemon with this configuration would start closed. */

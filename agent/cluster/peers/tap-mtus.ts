@@ -127,6 +127,18 @@ export class TapMtus {
     if (taps.current !== before.current) this.#apply(index, taps, taps.current);
   }
 
+  /**
+   * Call when a configured network has got another encryption or MTU. A larger MTU applies at once, unless
+   * the paths have lowered the present one.
+   */
+  reconfigure(index: number, facts: Omit<JoinedFacts, 'id'>): void {
+    const before = this.#taps.get(index);
+    if (before === undefined) return;
+    const known = before.current < before.configured ? before.current : undefined;
+    const taps = this.#put(index, before.key, facts, known);
+    if (taps.current !== before.current) this.#apply(index, taps, taps.current);
+  }
+
   /** Call when a network has got a new id or name. */
   rename(index: number, id: string, name: string): void {
     const taps = this.#taps.get(index);

@@ -8,6 +8,7 @@ import { isSameLineage } from '../../../proto/ipam/allocation.ts';
 import type { PoolView } from '../../../proto/ipam/state/view.ts';
 import { decodeSurvey, encodeSurvey, findClashes, madeOf } from '../../../proto/networks/admission.ts';
 import type { Clash, Survey, SurveyedPool } from '../../../proto/networks/admission.ts';
+import type { EncryptionRule } from '../../../proto/networks/configured-encryption.ts';
 import { lostProtectionText } from '../../../proto/networks/protections.ts';
 import { configuredId, subnetsOf } from '../../../proto/networks/resolve.ts';
 import type { ResolvedNetwork } from '../../../proto/networks/resolve.ts';
@@ -18,6 +19,7 @@ import { OverlaydError } from '../../platform/base/errors.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { setting } from '../../platform/base/setting.ts';
 import type { NetworkDefinitions } from './definitions/definitions.ts';
+import type { ConfiguredEncryption } from './local/configured-encryption.ts';
 import type { JoinedNetworks } from './local/joined.ts';
 import { egressHostsOf } from './egress-via.ts';
 import { optionOf } from './options.ts';
@@ -37,6 +39,7 @@ export interface AdmissionParts {
   readonly state: Pick<State, 'dropUnsent'>;
   readonly definitions: NetworkDefinitions;
   readonly joined: Pick<JoinedNetworks, 'announce' | 'endpointCount'>;
+  readonly encryption: ConfiguredEncryption;
   readonly receivedCounts: Pick<ReceivedCounts, 'of'>;
   readonly addresses: {
     pools(): readonly Pool[];
@@ -93,7 +96,13 @@ export class NetworkAdmission implements NetworkPort {
       networks: [...made, ...configured.values()],
       removed: gone.map(({ id, ...record }) => ({ id, record })),
       pools: addresses.pools().flatMap(surveyOf),
+      encryption: this.#parts.encryption.rule,
     });
+  }
+
+  /** Throws OverlaydError if the configured networks do not fit the new cluster. */
+  prepareFounding(isEncrypted: boolean): void {
+    this.#parts.encryption.prepareFounding(isEncrypted);
   }
 
   check(entries: readonly Uint8Array[]): Objection | undefined {
@@ -104,6 +113,7 @@ export class NetworkAdmission implements NetworkPort {
     definitions.refresh();
     const objections = [
       ...this.#clashes(survey).flatMap((clash) => this.#objectionTo(clash) ?? []),
+      ...this.#parts.encryption.objectionsTo(ruleOf(survey)),
       ...this.#rivalPools(survey)
         .filter((pool) => this.#isInUse(pool))
         .map(objectionToPool),
@@ -124,6 +134,7 @@ export class NetworkAdmission implements NetworkPort {
     if (objection !== undefined) throw new OverlaydError('OVL_NETWORK_CLASH', objection.what);
     const survey = decodeSurvey(entries);
     const clashes = this.#clashes(survey);
+    this.#parts.encryption.prepareEntry(ruleOf(survey));
     definitions.yieldTo(survey);
     for (const clash of clashes) this.#notify(clash.own, noticeOf(clash));
     const shared = madeOf(survey);
@@ -177,6 +188,7 @@ export class NetworkAdmission implements NetworkPort {
   rejoin(entries: readonly Uint8Array[]): void {
     const { state, definitions, addresses } = this.#parts;
     const survey = decodeSurvey(entries);
+    this.#parts.encryption.prepareEntry(ruleOf(survey));
     definitions.noteAdmission(survey);
     for (const pool of new Set([...this.#rivalPools(survey), ...this.#freedPools(survey)]))
       addresses.giveUp(pool);
@@ -185,8 +197,13 @@ export class NetworkAdmission implements NetworkPort {
   }
 
   #clashes(survey: Survey): Clash[] {
-    const { self, definitions } = this.#parts;
-    const configured = definitions.configured().flatMap(({ owner, value }) => (owner === self ? value : []));
+    const { self, definitions, encryption } = this.#parts;
+    const encrypted = encryption.encryptedUnder(ruleOf(survey));
+    const configured = definitions
+      .configured()
+      .flatMap(({ owner, value }) =>
+        owner === self ? { ...value, encrypted: encrypted.has(value.name) } : [],
+      );
     return findClashes([...definitions.created(), ...configured], survey);
   }
 
@@ -250,6 +267,10 @@ export class NetworkAdmission implements NetworkPort {
       (view.allocation.docker.length > 0 && this.#parts.joined.endpointCount(network.vni) > 0)
     );
   }
+}
+
+function ruleOf({ encryption }: Survey): EncryptionRule {
+  return encryption ?? { default: 'unencrypted', updated: [] };
 }
 
 function surveyOf({ network, family, pool: { view } }: Pool): SurveyedPool | [] {

@@ -1,5 +1,6 @@
 /** Adds networks to the daemon: their metrics, findings and reload step. agent/commands has the commands. */
 import type { HostUse } from '../../../proto/networks/resolve.ts';
+import { TABLE } from '../../../proto/state/interface.ts';
 import type { StateChange } from '../../../proto/state/interface.ts';
 import { setTimeout as pause } from 'node:timers/promises';
 import { backoffMs } from '../../../proto/backoff.ts';
@@ -9,7 +10,7 @@ import { monotonicMs } from '../../platform/base/clock.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
 import { limitFinding } from '../../platform/base/findings/limits.ts';
 import type { LimitCounter } from '../../platform/base/findings/limits.ts';
-import { polled, unwatchAll } from '../../platform/base/signal.ts';
+import { polled, unwatchAll, watchBatched } from '../../platform/base/signal.ts';
 import type { Unwatch, Watchable } from '../../platform/base/signal.ts';
 import { setting } from '../../platform/base/setting.ts';
 import type { RunConfig } from '../../platform/config/run-config.ts';
@@ -59,11 +60,18 @@ export class NetworksFeature implements Feature {
   private constructor(options: NetworksFeatureOptions, open: OpenNetworks) {
     this.#options = options;
     this.open = open;
-    const { definitions, egress } = open;
+    const { definitions, egress, encryption } = open;
     this.losses = new LostProtections(definitions, options.log);
 
     this.#unwatch = unwatchAll(
       options.clusterRecords.watch((changes) => definitions.handleChanges(changes)),
+      options.clusterRecords.watch((changes) => {
+        if (changes.some(({ table }) => table === TABLE.configuredEncryption)) encryption.follow();
+      }),
+      watchBatched([], () => encryption.follow(), { isPending: () => encryption.isPending }),
+      options.cluster.founded.watch(() => encryption.handleEntered()),
+      options.cluster.joined.watch(() => encryption.handleEntered()),
+      encryption.changed.watch(() => definitions.touch()),
       polled(() => definitions.role.networks).watch(() => definitions.touch()),
     );
     // Records may have arrived while the networks were opened.
@@ -116,6 +124,7 @@ export class NetworksFeature implements Feature {
       ...checkDefinitions(conflicts, (id) => definitions.uses.isInUse(id)),
       ...this.open.inheritance.findings(),
       ...this.#checkEncryption(),
+      ...this.open.encryption.findings(),
       ...this.losses.findings(),
       ...checkRouting(definitions.routing.refused),
       ...checkSplit(definitions.routing.networks.map(({ value }) => value)),
@@ -138,7 +147,16 @@ export class NetworksFeature implements Feature {
 
   /** This step cannot be undone, so it must come last: no later feature may refuse a reload. */
   prepareReload(next: RunConfig): ReloadStep {
-    return this.open.configured.prepare(next.networks);
+    const { configured, encryption } = this.open;
+    const step = configured.prepare(next.networks);
+    return {
+      commit() {
+        const committed = step.commit();
+        // The rule may have changed while the configuration was read, and a static peer changes an MTU.
+        encryption.apply();
+        return committed;
+      },
+    };
   }
 
   async close(options?: CloseOptions): Promise<void> {

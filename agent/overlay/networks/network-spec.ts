@@ -5,6 +5,7 @@ import { LABELS_MAX, LABEL_BYTES_MAX, labelsFit } from '../../../proto/state/val
 import { ipFamily } from '../../platform/config/address.ts';
 import { networkCreateSchema } from '../../platform/config/schema.ts';
 import type { NetworkCreate } from '../../platform/config/schema.ts';
+import { IPV6_MTU_MIN } from '../../platform/config/underlay.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { setting } from '../../platform/base/setting.ts';
 import { checkHostGateway } from './host-gateway.ts';
@@ -25,9 +26,6 @@ import {
   updateValueOf,
 } from './options.ts';
 import type { OptionKey } from './options.ts';
-
-/** IPv6 does not run on a link with a smaller MTU (RFC 8200 section 5). */
-export const IPV6_MTU_MIN = 1_280;
 
 export interface SpecLimits {
   /** The largest MTU of a network that fits this host's underlay, in bytes. */

@@ -22,6 +22,7 @@ import type { Log } from '../../platform/base/log.ts';
 import { setting } from '../../platform/base/setting.ts';
 import { StateFile } from '../../platform/store/state-file.ts';
 import { ATTACHED_FILE } from './local/attached-file.ts';
+import { ConfiguredEncryption } from './local/configured-encryption.ts';
 import { ConfiguredNetworks } from './local/configured-networks.ts';
 import { NetworkDefinitions } from './definitions/definitions.ts';
 import { EgressTable } from './local/egress.ts';
@@ -55,7 +56,7 @@ export interface NetworkParts {
   readonly tapMtus: TapMtus;
   readonly paths: Pick<PathMtuDriver, 'mtusOf'>;
   readonly keys: { readonly isEncrypted: boolean };
-  readonly cluster: Pick<ClusterFeature, 'isEncryptedByDefault' | 'node'>;
+  readonly cluster: Pick<ClusterFeature, 'isEncryptedByDefault' | 'node' | 'joined' | 'founded'>;
   /** Whether the other host, or this one, has left the cluster. */
   readonly hasLeft: (host: string) => boolean;
   readonly otherHosts: () => readonly string[];
@@ -68,6 +69,7 @@ export interface OpenNetworks {
   readonly joined: JoinedNetworks;
   readonly local: LocalNetworks;
   readonly configured: ConfiguredNetworks;
+  readonly encryption: ConfiguredEncryption;
   readonly ownSubnets: OwnSubnets;
   readonly hosts: ClusterHosts;
   readonly networkHosts: NetworkHosts;
@@ -103,6 +105,9 @@ export async function openNetworks(parts: NetworkParts): Promise<OpenNetworks> {
     capabilitiesOf: (host) => others.capabilitiesOf(host) ?? storedUses.capabilitiesOf(host),
   };
 
+  const versionOf = (host: string): string | undefined =>
+    others.versionOf(host) ?? storedUses.versionOf(host);
+  const encryption = new ConfiguredEncryption({ ...parts, versionOf });
   const definitions = new NetworkDefinitions({
     self: config.nodeName,
     state,
@@ -116,6 +121,7 @@ export async function openNetworks(parts: NetworkParts): Promise<OpenNetworks> {
     ownSubnets,
     isEncryptedByDefault: () => parts.cluster.isEncryptedByDefault(),
     isIngress: config.isIngress,
+    configuredEncryption: encryption,
     storedUses,
     uncounted: new UncountedEndpoints((vni) =>
       state.interests().has(vni) ? [...reconciler.view.winners(vni)].length : undefined,
@@ -172,6 +178,9 @@ export async function openNetworks(parts: NetworkParts): Promise<OpenNetworks> {
     log,
   });
 
+  encryption.switched.watch((networks) => configured.setEncryption(networks));
+  encryption.start();
+
   const unwatchMembers = polled(() => parts.swim.version).watch(() => storedUses.noteCapabilities());
   const close = (): void => {
     unwatchMembers();
@@ -193,6 +202,7 @@ export async function openNetworks(parts: NetworkParts): Promise<OpenNetworks> {
     joined,
     local,
     configured,
+    encryption,
     ownSubnets,
     hosts,
     networkHosts: new NetworkHosts({ self: config.nodeName, definitions, state, hosts }),
@@ -236,6 +246,10 @@ function otherHostsOf({ state, swim, cluster, hasLeft }: NetworkParts): OtherHos
     keyOf: (host) => state.identities.usableKeyOf(host),
     nameOf: (key) => state.identities.nameOf(key),
     hasLeft,
+    versionOf(host) {
+      const member = swim.member(host);
+      return member && decodeMeta(member.meta)?.version;
+    },
     capabilitiesOf(host) {
       const member = swim.member(host);
       return member && (decodeMeta(member.meta)?.capabilities ?? 0);

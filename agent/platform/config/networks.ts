@@ -5,12 +5,13 @@ import { configError } from './layer.ts';
 import type { Problem } from './layer.ts';
 import type { NetworkConfig, StaticPeerConfig } from './run-config.ts';
 import type { RawNetwork, RawStaticPeer } from './schema.ts';
-import { defaultTapMtu } from './underlay.ts';
+import { IPV6_MTU_MIN, defaultTapMtu } from './underlay.ts';
 
 export const DEFAULT_NETWORK = 'overlay';
 export const DEFAULT_DEFINITION = { name: DEFAULT_NETWORK, vni: 4096, subnet: '10.42.0.0/16' } as const;
 const DEFAULT_NETWORKS: readonly RawNetwork[] = [{ ...DEFAULT_DEFINITION, tap: 'tap0' }];
 
+/** A network that omits `encrypted` is unencrypted in the result, until network-encryption.ts decides. */
 export function resolveNetworks(
   raw: readonly RawNetwork[] = DEFAULT_NETWORKS,
   underlayMtu: number,
@@ -25,8 +26,7 @@ export function resolveNetworks(
     ...addressing(network, messages),
     ipRange: network['ip-range'],
     tap: network.tap ?? `tap${index}`,
-    mtu: network.mtu ?? largestMtu(network.encrypted),
-    ...(network.mtu === undefined && { isMtuFitted: true as const }),
+    ...mtuFields(network, largestMtu),
     encrypted: network.encrypted ?? false,
     ...(raw === DEFAULT_NETWORKS && { isDefault: true as const }),
   }));
@@ -34,13 +34,26 @@ export function resolveNetworks(
     ...duplicates(networks, 'name', 'name'),
     ...duplicates(networks, 'vni', 'VNI'),
     ...duplicates(networks, 'tap', 'TAP'),
-    ...networks.flatMap((network) => [
-      ...addressMessages(network),
-      ...mtuMessages(network, largestMtu(network.encrypted)),
-    ]),
+    ...networks.flatMap((network) => [...addressMessages(network), ...mtuMessages(network, largestMtu())]),
   );
   throwIfAny(messages, where);
   return networks;
+}
+
+/** Encryption lowers a given MTU that fits the underlay only without it. */
+function mtuFields(
+  { mtu: given, encrypted }: RawNetwork,
+  largestMtu: (encrypted: boolean) => number,
+): Pick<NetworkConfig, 'mtu' | 'mtus' | 'givenMtu' | 'isMtuFitted'> {
+  const unencrypted = given ?? largestMtu(false);
+  const mtus = { unencrypted, encrypted: Math.min(unencrypted, largestMtu(true)) };
+
+  return {
+    mtu: encrypted === true ? mtus.encrypted : unencrypted,
+    ...(encrypted === undefined && { mtus }),
+    ...(given === undefined && { isMtuFitted: true }),
+    ...(given !== undefined && given > mtus.encrypted && { givenMtu: given }),
+  };
 }
 
 type Addressing = Pick<NetworkConfig, 'subnet' | 'gateway' | 'subnet6' | 'gateway6'>;
@@ -103,12 +116,12 @@ function addressMessages({ name, subnet, gateway, subnet6, gateway6, ipRange }: 
 }
 
 /** A larger MTU than the underlay carries would silently drop full-sized packets. */
-function mtuMessages({ name, mtu, subnet, subnet6 }: NetworkConfig, largestMtu: number): string[] {
-  if (mtu > largestMtu)
-    return [`network "${name}": mtu ${mtu} does not fit the underlay; the maximum is ${largestMtu}`];
-  // RFC 8200 section 5: IPv6 does not run on a link below 1280.
-  if ((subnet6 ?? subnet)?.includes(':') === true && mtu < 1280) {
-    return [`network "${name}": mtu ${mtu} is too small for IPv6; the minimum is 1280`];
+function mtuMessages(network: NetworkConfig, largestMtu: number): string[] {
+  const { name, mtu, givenMtu = mtu, subnet, subnet6 } = network;
+  if (givenMtu > largestMtu)
+    return [`network "${name}": mtu ${givenMtu} does not fit the underlay; the maximum is ${largestMtu}`];
+  if ((subnet6 ?? subnet)?.includes(':') === true && mtu < IPV6_MTU_MIN) {
+    return [`network "${name}": mtu ${mtu} is too small for IPv6; the minimum is ${IPV6_MTU_MIN}`];
   }
   return [];
 }

@@ -24,8 +24,11 @@ export const NETWORK: Readonly<Record<string, readonly [example: string, meaning
     'tap1',
     'interface that containers are attached to; default: tap0 for the first network, tap1 for the next',
   ],
-  mtu: ['1450', 'MTU of the TAP; default: the largest that fits the underlay'],
-  encrypted: ['true', 'encrypt traffic between hosts; needs a closed cluster or a keyring'],
+  mtu: ['1400', 'MTU of the TAP; default: the largest that fits the underlay, with encryption 32 less'],
+  encrypted: [
+    'false',
+    'encrypt traffic between hosts; default: as the cluster, so true in a new one; static peers need false',
+  ],
 };
 
 export const STATIC_PEER: Readonly<Record<string, readonly [example: string, meaning: string]>> = {

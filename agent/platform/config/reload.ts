@@ -15,7 +15,9 @@ export function withRunningUnderlay(running: RunConfig, wanted: RunConfig): RunC
   const networks = wanted.networks.map((network) => {
     const was = before.get(network.name);
     const stays = was !== undefined && network.isMtuFitted === true && was.encrypted === network.encrypted;
-    return stays ? { ...network, mtu: was.mtu } : network;
+    return stays
+      ? { ...network, mtu: was.mtu, ...(network.mtus && was.mtus && { mtus: was.mtus }) }
+      : network;
   });
   const { advertise, dataPath } = wanted.isAddrChosen;
   const { advertiseAddr, publicAddr } = running;

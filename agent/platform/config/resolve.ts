@@ -10,7 +10,9 @@ import type { StoredUnderlay } from '../store/underlay-file.ts';
 import { ipFamily, parseAdvertise, parseHostPort } from './address.ts';
 import { notLocal, publicAddrFor, resolveAdvertise } from './advertise.ts';
 import type { Advertised } from './advertise.ts';
+import { requestOf } from './cluster-request.ts';
 import { configError } from './layer.ts';
+import { networksUnder, refuseObstacles, startingRule } from './network-encryption.ts';
 import { resolveNetworks, resolveStaticPeers } from './networks.ts';
 import { optionValues } from './options.ts';
 import type { RawConfig } from './options.ts';
@@ -65,7 +67,7 @@ export async function resolveConfig(
     ]);
   }
   const networks = resolveNetworks(raw.networks, underlayMtu, ipFamily(dataPathAddr), locate('networks'));
-  return {
+  const config: Omit<RunConfig, 'settings'> = {
     ...values,
     nodeName,
     ...advertised,
@@ -91,6 +93,10 @@ export async function resolveConfig(
     fastPathPort: fastPathPortOf(raw, dataPort, gossipPort, locate),
     underlayMtu,
   };
+
+  const rule = startingRule(config, requestOf(config));
+  refuseObstacles(rule, config, locate('networks'));
+  return { ...config, networks: networksUnder(rule, config) };
 }
 
 /** The default is below the data port if the port above it does not exist or is the gossip port. */
@@ -136,35 +142,17 @@ function tokenOf(raw: RawConfig, locate: (key: keyof RawConfig) => string): stri
   return tokens[0];
 }
 
-/** Refuses networks that are marked as encrypted if this host cannot encrypt them. */
+/** Refuses networks that are marked as encrypted if this host has no keys. */
 function checkEncryption(raw: RawConfig, isClosed: boolean, locate: (key: keyof RawConfig) => string): void {
-  const encrypted = new Set(raw.networks?.flatMap(({ name, encrypted: is }) => (is === true ? [name] : [])));
-  const [first] = encrypted;
-  if (first === undefined) return;
-  const refuse = (code: string, network: string, message: string, hint: string): never => {
-    throw new OverlaydError(
-      code,
-      `${locate('networks')}: network "${network}" is marked encrypted, ${message}`,
-      {
-        hint: `overlayd did not start. ${hint}`,
-        details: { network },
-        exitCode: 2,
-      },
-    );
-  };
-  if (raw.keyring === undefined && !isClosed) {
-    refuse(
-      'OVL_KEYRING_MISSING',
-      first,
-      'but there is no keyring',
-      `Create a closed cluster with "overlayd init", or set ${setting('keyring')} to a file with a key that all hosts have.`,
-    );
-  }
-  for (const { ip, network } of raw['static-peers'] ?? []) {
-    if (!encrypted.has(network)) continue;
-    const hint = 'Static peers support plain VXLAN only: put them on a separate network.';
-    refuse('OVL_STATIC_PEER_SEALED', network, `but has the static peer ${ip}`, hint);
-  }
+  const network = raw.networks?.find(({ encrypted }) => encrypted === true)?.name;
+  if (network === undefined || raw.keyring !== undefined || isClosed) return;
+
+  const message = `${locate('networks')}: network "${network}" is marked encrypted, but there is no keyring`;
+  throw new OverlaydError('OVL_KEYRING_MISSING', message, {
+    hint: `overlayd did not start. Create a closed cluster with "overlayd init", or set ${setting('keyring')} to a file with a key that all hosts have.`,
+    details: { network },
+    exitCode: 2,
+  });
 }
 
 function gossipEncryption(

@@ -24,6 +24,10 @@ export interface NetworkConfig {
   readonly mtu: number;
   /** Not configured, but derived from the MTU of the underlay. */
   readonly isMtuFitted?: true;
+  /** The configured MTU, if that is too large for encryption. */
+  readonly givenMtu?: number;
+  /** Only if the configuration omits `encrypted`, so that the cluster decides: the MTU for each case. */
+  readonly mtus?: { readonly encrypted: number; readonly unencrypted: number };
   /** The configuration lists no networks, and this is the built-in one. */
   readonly isDefault?: true;
   readonly encrypted: boolean;

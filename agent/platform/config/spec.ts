@@ -1,7 +1,8 @@
 /**
  * Parses the comma-separated text of `--network` and `--static-peer` into the structure used in the file.
  *
- *   SPEC = name=NAME,vni=N[,subnet=CIDR]...[,gateway=IP]...[,ip-range=CIDR][,tap=IFNAME][,mtu=N][,encrypted]
+ *   SPEC = name=NAME,vni=N[,subnet=CIDR]...[,gateway=IP]...[,ip-range=CIDR][,tap=IFNAME][,mtu=N]
+ *          [,encrypted[=true|false]]
  *   PEER = IP,network=NAME[,mac=MAC]...
  *
  * Only the grammar is checked here, the values by the schema. Throws SyntaxError with a user-readable
@@ -14,6 +15,8 @@ import { networkSchema } from './schema.ts';
 export const PLURALS: Readonly<Record<string, string>> = { subnet: 'subnets', gateway: 'gateways' };
 const NETWORK_KEYS = Object.keys(networkSchema.shape).filter((key) => !Object.values(PLURALS).includes(key));
 export const NUMBERS = new Set(['vni', 'mtu']);
+const YES = ['1', 'true', 'yes', 'on'];
+const NO = ['0', 'false', 'no', 'off'];
 
 /** Fields of a spec, before validation. */
 export type SpecFields = Record<string, unknown>;
@@ -32,8 +35,7 @@ export function parseNetworkSpec(spec: string): SpecFields {
     }
     if (key in fields) throw new SyntaxError(`"${key}" is given twice in "${spec}"`);
     if (key === 'encrypted') {
-      if (value !== undefined) throw new SyntaxError(`"encrypted" takes no value in "${spec}"`);
-      fields[key] = true;
+      fields[key] = switchOf(value ?? true);
     } else if (value === undefined) {
       throw new SyntaxError(`"${key}" needs a value in "${spec}": ${key}=…`);
     } else {
@@ -73,6 +75,13 @@ export function parseStaticPeer(spec: string): SpecFields {
 /** Converts digits to a number. Other text is left for the schema, whose error names the key. */
 export function numberIfDigits(text: string): number | string {
   return /^\d{1,15}$/.test(text) ? Number(text) : text;
+}
+
+/** Converts the words for yes and no to a boolean. Other values are left for the schema. */
+export function switchOf(value: unknown): unknown {
+  const word = String(value).toLowerCase();
+  if (YES.includes(word)) return true;
+  return NO.includes(word) ? false : value;
 }
 
 function keyAndValue(part: string, spec: string): [key: string, value: string | undefined] {

@@ -5,12 +5,10 @@
 import { LOG_LEVELS } from '../base/log-options.ts';
 import { OPTIONS } from './options.ts';
 import type { OptionRow } from './options.ts';
-import { NUMBERS, PLURALS, numberIfDigits } from './spec.ts';
+import { NUMBERS, PLURALS, numberIfDigits, switchOf } from './spec.ts';
 
 type Values = Readonly<Record<string, unknown>>;
 
-const YES = ['1', 'true', 'yes', 'on'];
-const NO = ['0', 'false', 'no', 'off'];
 const SYNONYMS: Readonly<Record<string, string>> = { warning: 'warn' };
 
 /** `values` and the result are indexed by configuration key. */
@@ -75,12 +73,6 @@ function listOf(value: unknown): unknown {
 
 function numberOf(value: unknown): unknown {
   return typeof value === 'string' ? numberIfDigits(value.trim()) : value;
-}
-
-function switchOf(value: unknown): unknown {
-  const word = String(value).toLowerCase();
-  if (YES.includes(word)) return true;
-  return NO.includes(word) ? false : value;
 }
 
 /**

@@ -38,6 +38,8 @@ const LOOKUP_PATIENCE_MS = 3000;
 
 /** Header and tag of an encrypted datagram (core-wasm/rings/encrypted.ts). */
 export const ENCRYPTION_BYTES = 32;
+/** IPv6 does not run on a link with a smaller MTU (RFC 8200 section 5). */
+export const IPV6_MTU_MIN = 1_280;
 
 /**
  * Bytes between an underlay packet and the IP packet of a container inside it: 50 over IPv4, 70 over IPv6.

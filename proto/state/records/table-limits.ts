@@ -28,6 +28,8 @@ export const TABLE_LIVE_MAX: ReadonlyMap<number, number> = new Map<number, numbe
   [TABLE.unshared, 8],
   // Each becomes a pin (agent/cluster/identity/absent-hosts.ts).
   [TABLE.absentHost, ABSENT_HOSTS_MAX],
+  // Twice the most networks (networks/configured-encryption.ts).
+  [TABLE.configuredEncryption, 8_192],
 ]);
 
 /** For our own log. */

@@ -42,6 +42,7 @@ export const TABLE_RIGHTS: Readonly<Record<Table, 'member' | 'granted' | 'admin'
   [TABLE.unshared]: 'member',
   [TABLE.publicAddresses]: 'member',
   [TABLE.absentHost]: 'admin',
+  [TABLE.configuredEncryption]: 'admin',
 };
 
 export class Rights implements MemberRights {

@@ -44,6 +44,7 @@ async function start(test: Test, hosts: readonly string[]) {
     sharedTap: () => undefined,
     isUp: (host: string) => host !== 'down',
     canEncrypt: () => true,
+    encryption: { obstacleTo: () => undefined },
     view: { participants: () => [] },
     awaitsUpdate: () => false,
     mayHostsReturn: () => false,

@@ -9,6 +9,7 @@ import type { StateFile } from '../../../platform/store/state-file.ts';
 import type { ClusterHosts } from '../cluster-hosts.ts';
 import type { ProtectionFile } from '../protections/protection-file.ts';
 import type { NetworkDefinition } from '../interface.ts';
+import type { ConfiguredEncryption } from '../local/configured-encryption.ts';
 import type { SpecLimits } from '../network-spec.ts';
 import type { OwnRole } from '../own-role.ts';
 import type { OwnSubnets } from '../subnets/own-subnets.ts';
@@ -25,6 +26,7 @@ export interface DefinitionsOptions {
   readonly ownSubnets?: Pick<OwnSubnets, 'add'>;
   /** Whether a new network is encrypted if its request does not say. Throws OverlaydError. */
   readonly isEncryptedByDefault?: () => boolean;
+  readonly configuredEncryption?: Pick<ConfiguredEncryption, 'isUpdated' | 'encrypt'>;
   /** Whether this host opens mesh ports. */
   readonly isIngress?: boolean;
   readonly storedUses?: Pick<StoredUses, 'absent' | 'note' | 'unknownHosts' | 'beginAt'>;

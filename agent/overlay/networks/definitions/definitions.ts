@@ -84,6 +84,7 @@ export class NetworkDefinitions implements Pick<Networks, 'list' | 'find' | 'isG
       keep: (networks, timing) => this.#timer.keep(networks, timing),
       isStored: () => this.#timer.isStored,
       absentUses: (uses) => options.storedUses?.note(uses) ?? [],
+      isUpdated: (network) => options.configuredEncryption?.isUpdated(network) === true,
       onMerge: (merge) => this.#merges.push(merge),
     });
 

@@ -21,6 +21,7 @@ export interface OtherHosts {
   nameOf(key: string): string | undefined;
   hasLeft(host: string): boolean;
   capabilitiesOf(host: string): number | undefined;
+  versionOf(host: string): string | undefined;
 }
 
 const useSchema = z.object({
@@ -36,6 +37,7 @@ const hostSchema = z.object({
   name: z.string(),
   key: z.string(),
   capabilities: z.int().optional(),
+  version: z.string().optional(),
   uses: z.array(useSchema),
 });
 type StoredHost = z.infer<typeof hostSchema>;
@@ -90,12 +92,13 @@ export class StoredUses {
     return (this.absent = absent.flatMap((host) => host.uses));
   }
 
-  /** Call when members have changed. Their capabilities can change without any record. */
+  /** Call when members have changed. Their capabilities and versions can change without any record. */
   noteCapabilities(): void {
     for (const host of this.#hosts.values()) {
       const capabilities = this.#others.capabilitiesOf(host.name) ?? host.capabilities;
-      if (capabilities === host.capabilities) continue;
-      this.#hosts.set(host.name, { ...host, capabilities });
+      const version = this.#others.versionOf(host.name) ?? host.version;
+      if (capabilities === host.capabilities && version === host.version) continue;
+      this.#hosts.set(host.name, { ...host, capabilities, version });
       this.#saving.schedule();
     }
   }
@@ -109,6 +112,11 @@ export class StoredUses {
   /** The capabilities that the host had last. */
   capabilitiesOf(host: string): number | undefined {
     return this.#hosts.get(host)?.capabilities;
+  }
+
+  /** The version of overlayd that the host ran last. */
+  versionOf(host: string): string | undefined {
+    return this.#hosts.get(host)?.version;
   }
 
   /** Call when a cluster admits this host, with the date of the cluster's newest network. */
@@ -141,7 +149,8 @@ export class StoredUses {
     return this.#others.present().flatMap((name) => {
       const key = this.#others.keyOf(name);
       const capabilities = this.#others.capabilitiesOf(name) ?? this.capabilitiesOf(name);
-      return key === undefined ? [] : { name, key, capabilities, uses: byHost.get(name) ?? [] };
+      const version = this.#others.versionOf(name) ?? this.versionOf(name);
+      return key === undefined ? [] : { name, key, capabilities, version, uses: byHost.get(name) ?? [] };
     });
   }
 
@@ -158,9 +167,9 @@ function withName(host: StoredHost, name: string): StoredHost {
 }
 
 /** Ignores the names and numbers of containers, whose changes are not worth a write. */
-function isAlike({ key, capabilities, uses }: StoredHost, other: StoredHost | undefined): boolean {
-  if (key !== other?.key || capabilities !== other.capabilities || uses.length !== other.uses.length)
-    return false;
+function isAlike({ key, capabilities, version, uses }: StoredHost, other: StoredHost | undefined): boolean {
+  if (key !== other?.key || capabilities !== other.capabilities || version !== other.version) return false;
+  if (uses.length !== other.uses.length) return false;
   return uses.every(({ id, isAttached, endpoints }, index) => {
     const use = other.uses[index]!;
     return id === use.id && isAttached === use.isAttached && endpoints > 0 === use.endpoints > 0;

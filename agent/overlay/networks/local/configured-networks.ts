@@ -78,6 +78,20 @@ export class ConfiguredNetworks {
     return { commit: () => this.#commit(wanted, changes, opened) };
   }
 
+  /** `networks` are the present ones, of which some have another encryption or MTU. */
+  setEncryption(networks: readonly NetworkConfig[]): void {
+    const { joined, state } = this.#options;
+    const before = new Map(this.#networks.map((network) => [network.name, network]));
+    this.#networks = networks;
+
+    for (const network of networks) {
+      const was = before.get(network.name)!;
+      if (was.encrypted === network.encrypted && was.mtu === network.mtu) continue;
+      joined.setEncryption(this.#joinedNamed(network.name).index, network);
+      announceConfigured(monotonicMs(), network, state);
+    }
+  }
+
   async #commit(
     wanted: readonly NetworkConfig[],
     { removed, changed }: NetworkChanges,

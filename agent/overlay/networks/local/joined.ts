@@ -69,7 +69,7 @@ export interface JoinedOptions {
   readonly state: Pick<StateNode, 'put' | 'delete' | 'interested'>;
   readonly reconciler: Pick<Reconciler, 'setNetworks' | 'locals'>;
   /** Initially contains the configured networks. */
-  readonly tapMtus: Pick<TapMtus, 'add' | 'encrypt' | 'rename' | 'remove' | 'mtu'>;
+  readonly tapMtus: Pick<TapMtus, 'add' | 'encrypt' | 'reconfigure' | 'rename' | 'remove' | 'mtu'>;
   /** Path MTU to the other hosts of a network, by index; undefined if not known yet. */
   readonly pathsOf: (index: number) => readonly (number | undefined)[];
   /** The MAC of this host's interface with this name. */
@@ -217,6 +217,13 @@ export class JoinedNetworks {
   change(index: number, { gateway, ipRange }: Pick<NetworkConfig, 'gateway' | 'ipRange'>): void {
     const joined = this.#joined.get(index);
     if (joined !== undefined) Object.assign(joined, { gateway, ipRange });
+  }
+
+  /** Applies the encryption and the MTU of a configured network. */
+  setEncryption(index: number, network: NetworkConfig): void {
+    this.#joined.get(index)!.encrypted = network.encrypted;
+    this.#options.tapMtus.reconfigure(index, network);
+    this.#setNetworks();
   }
 
   /** Throws OverlaydError if the VNI is taken, or no index is free. */

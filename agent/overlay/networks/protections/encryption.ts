@@ -2,8 +2,8 @@
 import { WAS_UNENCRYPTED_LABEL, isOfDocker } from '../../../../proto/networks/docker-successors.ts';
 import { expectedProtections, hadEncryption } from '../../../../proto/networks/fixed-protections.ts';
 import { OverlaydError } from '../../../platform/base/errors.ts';
+import { IPV6_MTU_MIN } from '../../../platform/config/underlay.ts';
 import type { NetworkDefinition, NetworkSpec } from '../interface.ts';
-import { IPV6_MTU_MIN } from '../network-spec.ts';
 import type { Labels } from '../options.ts';
 
 export function encryptionObstacle(name: string, obstacle: string, hint: string): OverlaydError {

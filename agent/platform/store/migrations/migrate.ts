@@ -19,6 +19,7 @@ import { MigratedFiles } from './migrated-files.ts';
 import type { MigrationLog } from './migrated-files.ts';
 import { removePodmanWarnings } from './podman-warnings.ts';
 import { endRangeLeases } from './range-leases.ts';
+import { keepUnencryptedDefault } from './unencrypted-default.ts';
 
 interface Migration {
   /** The first format that needs no such conversion. */
@@ -34,6 +35,7 @@ const MIGRATIONS: readonly Migration[] = [
   { format: 2, run: moveContainerWorkloads },
   { format: 2, run: endRangeLeases },
   { format: 2, run: removePodmanWarnings },
+  { format: 2, run: keepUnencryptedDefault },
 ];
 
 /** Call it with the directory's lock, before any other file is used. Throws OverlaydError. */

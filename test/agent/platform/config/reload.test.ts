@@ -39,7 +39,10 @@ void tap.test('5.7 what may change while it runs', async (t) => {
     'log-level': 'debug',
     'log-format': 'text',
   };
-  t.strictSame(reloadableChanges(running, await load(wanted)), Object.keys(wanted));
+  t.strictSame(
+    reloadableChanges(running, withRunningUnderlay(running, await load(wanted))),
+    Object.keys(wanted),
+  );
 });
 
 void tap.test('5.7 an MTU that nobody gave is no change when the underlay has another by now', async (t) => {
@@ -53,7 +56,7 @@ void tap.test('5.7 an MTU that nobody gave is no change when the underlay has an
   const { config } = await loadConfig(sources({ join: ['a'] }), larger);
   const wanted = withRunningUnderlay(running, config);
   t.strictSame(reloadableChanges(running, wanted), ['join']);
-  t.equal(wanted.networks[0]?.mtu, 1_450);
+  t.equal(wanted.networks[0]?.mtu, 1_418);
   const given = (
     await loadConfig(
       sources({ networks: ['name=overlay,vni=4096,subnet=10.42.0.0/16,tap=tap0,mtu=1400'] }),
@@ -62,12 +65,12 @@ void tap.test('5.7 an MTU that nobody gave is no change when the underlay has an
   ).config;
   t.throws(
     () => reloadableChanges(running, withRunningUnderlay(running, given)),
-    /mtu of network "overlay" changed from 1450 to 1400/,
+    /mtu of network "overlay" changed from 1418 to 1400/,
   );
   const more = await loadConfig(sources({ networks: ['name=x,vni=1'] }), larger);
   t.equal(
     withRunningUnderlay(running, more.config).networks[0]?.mtu,
-    8_950,
+    8_918,
     'a new one is made for what is there',
   );
 });

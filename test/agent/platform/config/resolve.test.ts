@@ -18,9 +18,9 @@ void tap.test('MTU arithmetic: 20+8+8+14 and 40+8+8+14', async (t) => {
 });
 
 void tap.test('the MTU follows the interface and the family of the data path', async (t) => {
-  t.equal((await load({ 'data-path-addr': '198.51.100.1' })).networks[0]?.mtu, 8950);
-  t.equal((await load({ 'data-path-addr': '2001:db8::1' })).networks[0]?.mtu, 1430);
-  t.equal((await load({}, machine({ mtu: () => Promise.resolve(undefined) }))).networks[0]?.mtu, 1450);
+  t.equal((await load({ 'data-path-addr': '198.51.100.1' })).networks[0]?.mtu, 8918);
+  t.equal((await load({ 'data-path-addr': '2001:db8::1' })).networks[0]?.mtu, 1398);
+  t.equal((await load({}, machine({ mtu: () => Promise.resolve(undefined) }))).networks[0]?.mtu, 1418);
   t.equal((await load({ networks: ['name=a,vni=1,mtu=1300'] })).networks[0]?.mtu, 1300);
   await t.rejects(
     load({ networks: ['name=a,vni=1,mtu=1451'] }),
@@ -142,13 +142,13 @@ void tap.test('the fast path has a UDP port of its own', async (t) => {
 });
 
 void tap.test('what is to be sealed and cannot be is refused, never run in clear', async (t) => {
-  const networks = ['name=a,vni=1', 'name=b,vni=2,encrypted'];
+  const networks = ['name=a,vni=1,encrypted=false', 'name=b,vni=2,encrypted'];
   const keyring = '/etc/overlayd/keyring';
-  const refused = { message: /network "b" is marked encrypted/, hint: /overlayd did not start/, exitCode: 2 };
-  await t.rejects(load({ networks }), { ...refused, code: 'OVL_KEYRING_MISSING' });
+  const refused = { message: /network "b" is marked encrypted/, exitCode: 2 };
+  await t.rejects(load({ networks }), { ...refused, code: 'OVL_KEYRING_MISSING', hint: /did not start/ });
   t.match(await load({ networks, keyring, workers: '2' }), { workers: 2 });
   const peer = { networks, keyring, 'static-peers': ['192.0.2.9,network=b'] };
-  await t.rejects(load(peer), { ...refused, code: 'OVL_STATIC_PEER_SEALED' });
+  await t.rejects(load(peer), { ...refused, code: 'OVL_STATIC_PEER_SEALED', hint: /encrypted=false/ });
   const plain = { networks, keyring, 'static-peers': ['192.0.2.9,network=a'] };
   const config = await load(plain);
   t.strictSame(
@@ -162,7 +162,23 @@ void tap.test('what is to be sealed and cannot be is refused, never run in clear
   t.equal((await load(plain)).ephemeralTimeoutMs, 600_000);
   t.equal((await load({ ...plain, 'ephemeral-timeout': '90m' })).ephemeralTimeoutMs, 5_400_000);
   await t.rejects(load({ ...plain, 'ephemeral-timeout': '1s' }), /a duration from 5s to 720h/);
-  await t.rejects(load({ networks: ['name=b,vni=2,mtu=1419,encrypted'], keyring }), /the maximum is 1418/);
+  t.match(await load({ networks: ['name=b,vni=2,mtu=1450,encrypted'], keyring }), {
+    networks: [{ mtu: 1418, givenMtu: 1450 }],
+  });
+  await t.rejects(load({ networks: ['name=b,vni=2,mtu=1451,encrypted'], keyring }), /the maximum is 1450/);
+  await t.rejects(load({ networks: ['name=b,vni=2,encrypted=maybe'] }), /expected true or false/);
+});
+
+void tap.test('a new cluster refuses a static peer on a network that omits "encrypted"', async (t) => {
+  const peer = { 'static-peers': ['192.0.2.9,network=overlay'] };
+  t.match(await load(peer), { networks: [{ encrypted: false, mtu: 1450 }] });
+
+  for (const cluster of [{ init: 'true' }, { keyring: '/etc/overlayd/keyring' }]) {
+    await t.rejects(load({ ...peer, ...cluster }), {
+      message: /"overlay" is encrypted in this cluster, .* static peers need an unencrypted network/,
+      hint: /set encrypted=false/,
+    });
+  }
 });
 
 void tap.test('sealing of gossip', async (t) => {

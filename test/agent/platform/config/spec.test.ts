@@ -18,13 +18,17 @@ void tap.test('a full network spec', async (t) => {
   });
 });
 
+void tap.test('a network spec can opt out of encryption', async (t) => {
+  t.has(parseNetworkSpec('name=a,vni=1,encrypted=false'), { encrypted: false });
+  t.has(parseNetworkSpec('name=a,vni=1,encrypted=true'), { encrypted: true });
+});
+
 void tap.test('what is wrong with a network spec is said', async (t) => {
   const cases: Record<string, RegExp> = {
     'name=a,vmi=1': /unknown key "vmi".*did you mean "vni"/,
     'name=a': /"vni" is missing/,
     'vni=1': /"name" is missing/,
     'name=a,vni=1,name=b': /"name" is given twice/,
-    'name=a,vni=1,encrypted=no': /"encrypted" takes no value/,
     'name=a,vni': /"vni" needs a value/,
     'name=a,,vni=1': /an empty part/,
     '': /an empty part/,

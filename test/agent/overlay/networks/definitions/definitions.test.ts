@@ -212,6 +212,7 @@ void t.test('the use of an absent host prevents a new subnet, and its shared TAP
   const hosts = { names: () => ['a'], capabilitiesOf: () => undefined };
   const obstacles = new Obstacles({
     definitions,
+    encryption: { isTooOld: () => false },
     networkHosts: new NetworkHosts({ self: 'a', definitions, state, hosts }),
     reports: { collect: async () => new Map() },
   });

@@ -20,6 +20,7 @@ void t.test('the uses of an absent host count until it returns, leaves or loses 
     keyOf: (host: string) => keys.get(host),
     nameOf: () => undefined,
     hasLeft: (host: string) => host === left,
+    versionOf: () => '0.9.0',
     capabilitiesOf: (host: string) => (present.includes(host) ? 5 : undefined),
   };
   const all = names.map((name) => use(name, 2));
@@ -59,6 +60,7 @@ void t.test('the last capabilities of a host are stored, also if no record has c
     keyOf: () => 'key',
     nameOf: () => undefined,
     hasLeft: () => false,
+    versionOf: () => '0.9.0',
     capabilitiesOf: () => capabilities,
   };
   const first = new StoredUses(directory, others, 100, recordingLog().log);
