@@ -180,6 +180,44 @@ check_settings() {
   done
 }
 
+# Whether the file, the service, or the flags of a daemon outside the service give the setting a value whose
+# start matches. The first pattern is for YAML and JSON, and the second for flags and variables.
+has_setting() { # KEY PATTERN_IN_FILE PATTERN_IN_SERVICE
+  variable=OVERLAYD_$(echo "$1" | tr a-z- A-Z_)
+  sed 's/\(^\|[[:space:]]\)#.*//' "$config" 2>/dev/null | tr '\n' ' ' |
+    grep -qE "(^|[{,[:space:]])[\"']?$1[\"']? *: *[\"']?($2)" && return
+  service_settings | grep -qE -e " --$1[ =]($3)" -e "(^|[=\" ])$variable=[\"']?($3)" && return
+  # The flags of the service may have changed since its start.
+  [ -n "$status" ] && ! is_service_up && ask config show | objects | grep " \"key\": \"$1\"" |
+    grep -E ' "from": "(--|OVERLAYD_)' | grep -qE " \"value\": [\"']?($2)"
+}
+
+has_switch() { # KEY
+  yes='1|[Tt][Rr][Uu][Ee]|[Yy][Ee][Ss]|[Oo][Nn]'
+  has_setting "$1" "$yes" "$yes" || service_settings | grep -qE " --$1( |\$)"
+}
+
+# The new daemon runs alone without a membership or a keyring, and refuses to start if it expects other hosts
+# (agent/cluster/enrolment/access.ts). The state decides, because the daemon may be stopped.
+check_open_cluster() {
+  [ ! -e "$state/cluster.json" ] && ! has_switch open || return 0
+  if has_setting gossip-encryption transition transition; then
+    cause='This host accepts gossip without its keyring, because "gossip-encryption" is "transition".'
+  elif has_setting keyring '[^ ]' '[^" ]' || has_switch init || has_setting join '[^:]*ovd1\.' '[^;]*ovd1\.'; then
+    return 0
+  elif grep -qs '"name"' "$state/peers.json" "$state/roster.json"; then
+    cause='This host is in an open cluster, which any machine can join and control.'
+  elif has_setting join '[^[ ]|\[ *[^] ]' '[^" ]'; then
+    cause='This host joins other hosts by address, so its cluster is open to any machine.'
+  else
+    return 0
+  fi
+  refuse "$cause" 'The new version allows that only with the setting "open". Close the cluster while all its hosts run:' \
+    '  overlayd init --adopt' \
+    "Or keep it open with this line in $config on every host, also if you upgrade all hosts together:" \
+    '  open: true'
+}
+
 # Whether a rule's --dport or --dports matches the port.
 matches_port() { # RULE PORT
   case $1 in *' --dport '* | *' --dports '*) ;; *) return 1 ;; esac
@@ -249,6 +287,7 @@ check_leases
   'Or upgrade all hosts together. Containers keep running, but their traffic can pause until overlayd is back:' \
   '  systemctl stop overlayd     on all hosts, before you upgrade any' \
   '  systemctl start overlayd    on each host, after its upgrade'
+check_open_cluster
 check_settings
 check_firewall
 [ -z "$is_refused" ]

@@ -25,7 +25,7 @@ export interface DaemonOptions {
   readonly advertise?: 'by itself';
   /** Where the metrics are is said elsewhere, not by a flag. */
   readonly metrics?: 'of the file';
-  /** false: do not pass `--open`, which silences the warning about a cluster without a keyring. */
+  /** false: do not pass `--open`, without which a daemon that has no keyring runs alone. */
   readonly open?: false;
   /** The main.js of another build, such as a release. It does not get `--open`, which it may not know. */
   readonly program?: string | undefined;

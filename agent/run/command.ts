@@ -19,7 +19,8 @@ On SIGTERM or SIGINT, overlayd stops and keeps the interfaces of containers; a s
 export function runCommand(context: CliContext): Command {
   const run = verb('run', 'run the daemon in the foreground', [
     'overlayd run',
-    'overlayd run --join 192.0.2.1',
+    'overlayd run --join TOKEN',
+    'overlayd run --open --join 192.0.2.1',
     'overlayd run --network name=web,vni=100,subnet=10.50.0.0/16',
     'overlayd run --config ./overlayd.yaml',
   ]).addOption(

@@ -4,7 +4,8 @@ import { threadsText } from '../platform/config/threads.ts';
 import type { StartupNetwork, StartupReport } from './report-schema.ts';
 import { quoted } from '../platform/base/shell.ts';
 import { driverLine } from '../runtimes/docker/command-line.ts';
-import { clusterText } from '../cluster/enrolment/summary.ts';
+import { RUNS_ALONE } from '../cluster/enrolment/access.ts';
+import { NO_GOSSIP, clusterText } from '../cluster/enrolment/summary.ts';
 import { fastPathText } from '../datapath/fast-path/summary.ts';
 import { renderTable } from '../platform/cli/output.ts';
 
@@ -40,11 +41,13 @@ export function renderReport(report: StartupReport): string {
   const isWorker = report.cluster.role === 'worker';
   if (!isWorker) lines.push('To create a network for all hosts, run: overlayd networks create NAME');
   if (report.cluster.id !== undefined && !isWorker) lines.push('To add a host, run: overlayd invite');
+  if (report.cluster.access === 'alone') lines.push(RUNS_ALONE.cure);
   for (const warning of report.warnings) lines.push('', `Warning: ${warning}`);
   return `${lines.join('\n')}\n`;
 }
 
-function encryptionText({ gossipEncryption: { mode, primary } }: StartupReport): string {
+function encryptionText({ cluster, gossipEncryption: { mode, primary } }: StartupReport): string {
+  if (cluster.access === 'alone') return NO_GOSSIP;
   if (mode === 'off') return 'none, gossip is not encrypted';
   const also =
     mode === 'transition' ? '; unencrypted gossip is accepted too (gossip-encryption is transition)' : '';

@@ -6,7 +6,6 @@ import { loweredMtuText } from '../platform/config/network-encryption.ts';
 import type { RunConfig } from '../platform/config/run-config.ts';
 import type { Dataplane, OpenedTap } from '../datapath/dataplane/dataplane.ts';
 import type { DockerSide } from '../runtimes/docker/docker.ts';
-import { openClusterWarnings } from '../cluster/keyring/open-cluster.ts';
 import type { GossipEncryption } from '../cluster/keyring/schemas.ts';
 import { overlapWarnings } from '../overlay/networks/subnets/route-overlaps.ts';
 import type { StartupReport } from './report-schema.ts';
@@ -48,7 +47,6 @@ export function startupReport(parts: ReportParts): StartupReport {
     warnings: [
       ...config.networks.flatMap((network) => overlapWarnings(network)),
       ...config.networks.flatMap((network) => loweredMtuText(network) ?? []),
-      ...(cluster.access === 'closed' ? [] : openClusterWarnings(config)),
     ],
     networks: config.networks.map(({ name, vni, tap, mtu, subnet, subnet6, gateway, ipRange, encrypted }) => {
       const opened = tapOf(name);

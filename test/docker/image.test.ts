@@ -20,7 +20,6 @@ const [, STARTED = ''] =
   /^docker (run -d --name overlayd .*?) +#/m.exec(
     readFileSync(join(ROOT, 'docs/reference/installation.md'), 'utf8'),
   ) ?? [];
-const SEED = ' --join 192.0.2.10';
 const IMAGE_MS = 120_000;
 
 /**
@@ -45,18 +44,17 @@ dockerTest('overlayd from its image', async (t) => {
   await Promise.all(engines.map(startEngine));
   for (const engine of engines) await engine.docker('load', '-i', file);
 
-  t.match(STARTED, SEED);
   const isOld = (await a.docker('version', '-f', '{{.Server.Version}}')).startsWith('20.');
   const start = (engine: Engine, line: string): Promise<string> =>
     engine.docker(...(isOld ? line.replace('--cap-add BPF', '') : line).split(/ +/));
-  await start(a, STARTED.replace(SEED, ''));
+  await start(a, STARTED);
   const overlayd = (engine: Engine, ...args: readonly string[]): Promise<string> =>
     engine.docker('exec', 'overlayd', 'overlayd', ...args);
   await until('the first is up', 60_000, async () =>
     /is up/.test((await a.tryDocker('logs', 'overlayd')).stderr),
   );
   const token = tokenIn(await overlayd(a, 'init', '--encrypted'));
-  await start(b, STARTED.replace(SEED, ` --join ${token}`));
+  await start(b, `${STARTED} --join ${token}`);
   await until('they know each other', 60_000, async () => {
     const { stdout } = await b.tryDocker('exec', 'overlayd', 'overlayd', 'status', '-o', 'json');
     return stdout !== '' && (JSON.parse(stdout) as Status).peers.alive === 1;
@@ -122,7 +120,7 @@ dockerTest('overlayd from its image', async (t) => {
 
   await b.docker('rm', '-f', 'two', 'three', 'overlayd');
   await b.docker('network', 'rm', 'blue').catch(() => undefined);
-  await start(b, STARTED.replace(SEED, ' --remove-taps-on-exit'));
+  await start(b, `${STARTED} --remove-taps-on-exit`);
   await until('it is up', 60_000, async () => /is up/.test((await b.tryDocker('logs', 'overlayd')).stderr));
   await b.docker('stop', 'overlayd');
   const { stdout: rules } = await b.host.exec(['sh', '-c', 'iptables-save; ip6tables-save']);

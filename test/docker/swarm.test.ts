@@ -28,15 +28,13 @@ const LEADER_MS = 90_000;
 /** With `sleep` as process 1 a container would take ten seconds to stop. */
 const SERVE = 'mkdir -p /www && hostname >/www/index.html && exec httpd -f -p 80 -h /www';
 
-async function install(engine: Engine, directory: string, join_: string): Promise<void> {
+async function install(engine: Engine, directory: string): Promise<void> {
   await engine.docker('plugin', 'create', 'overlayd', directory);
   const settings = [
     `docker.source=${engine.socket}`,
     `OVERLAYD_NODE_NAME=${engine.host.name}`,
-    `OVERLAYD_JOIN=${join_}`,
     'OVERLAYD_METRICS_ADDR=none',
     'OVERLAYD_HOST_LINK=on',
-    'OVERLAYD_FAST_PATH=on',
   ];
   await engine.docker('plugin', 'set', 'overlayd', ...settings);
   await engine.docker('plugin', 'enable', 'overlayd');
@@ -224,7 +222,15 @@ dockerTest(
     const engines = await Promise.all([Engine.start(a), Engine.start(b)]);
     const [manager, worker] = engines;
     if (manager === undefined || worker === undefined) throw new Error('two engines');
-    await Promise.all([install(manager, directory, ''), install(worker, directory, a.ipv4)]);
+    await Promise.all(engines.map((engine) => install(engine, directory)));
+    for (const engine of engines) {
+      const { cluster } = await until('the plugin responds', 30_000, () =>
+        askPlugin<Status>(engine, 'status').catch(() => undefined),
+      );
+      t.equal(cluster.access, 'alone');
+    }
+    const { invitation } = await askPlugin<{ invitation: { token: string } }>(manager, 'init');
+    await askPlugin(worker, 'join', invitation.token);
     for (const host of [a, b]) await host.exec(['sysctl', '-qw', 'net.ipv4.ip_forward=1']);
 
     // A demoted manager looks for the new leader by chance; after a few heartbeats swarm would replace its
@@ -234,7 +240,8 @@ dockerTest(
     await worker.docker('swarm', 'join', '--token', token, '--advertise-addr', b.ipv4, `${a.ipv4}:2377`);
 
     const driver = ['-d', PLUGIN, '--ipam-driver', PLUGIN, '--subnet', '10.60.0.0/16'];
-    await manager.docker('network', 'create', ...driver, 'mesh');
+    // The fast path forwards only unencrypted traffic between hosts.
+    await manager.docker('network', 'create', ...driver, '--opt', 'encrypted=false', 'mesh');
     await createService(manager, 'web', 'dnsrr');
     const before = await replicas(manager, engines, 'web');
     t.equal(new Set(before.map(({ address }) => address)).size, 2, 'two addresses');

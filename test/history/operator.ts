@@ -69,7 +69,9 @@ export class Operator {
     if (this.#access === 'closed') return { OVERLAYD_INIT: 'true' };
     return {
       ...(via && { OVERLAYD_JOIN: via.ip }),
-      ...(this.#access === 'keyring' && { OVERLAYD_KEYRING: `${this.#directory}/keys` }),
+      ...(this.#access === 'keyring'
+        ? { OVERLAYD_KEYRING: `${this.#directory}/keys` }
+        : { OVERLAYD_OPEN: 'true' }),
     };
   }
 

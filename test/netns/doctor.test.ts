@@ -106,7 +106,7 @@ netnsTest('no daemon: who has its port, which right is missing, what the file sa
   const config = join(host.scratch, 'overlayd.yaml');
   writeFileSync(
     config,
-    `advertise-addr: ${host.ipv4}\nstate-dir: ${host.scratch}/state\njoin: [${host.ipv4.replace(/1$/, '9')}]\n`,
+    `advertise-addr: ${host.ipv4}\nstate-dir: ${host.scratch}/state\nopen: true\njoin: [${host.ipv4.replace(/1$/, '9')}]\n`,
   );
   const script = `require('dgram').createSocket('udp4').bind(4789, () => console.log('bound'))`;
   const holder = host.spawn([process.execPath, '-e', script]);

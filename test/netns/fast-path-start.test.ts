@@ -26,7 +26,7 @@ netnsTest(
     const { testbed, daemons } = testbedFor(t);
     const host = testbed.addHost();
     const first = await startAlone(daemons, host, [], { wrapper: [...WITHOUT_VARIABLE, ...RIGHTS] });
-    const local = 'local (the default in an open cluster)';
+    const local = 'local (the default on a host that runs alone)';
     t.match((await first.status()).fastPath, { mode: 'local', wanted: 'local' });
     t.match((await first.client('status')).stdout, `\nfast path  ${local}, entries 0, frames 0\n`);
     t.match(first.log(), `  fast path   ${local}\n`);

@@ -50,10 +50,10 @@ netnsTest('init, join and invite make a closed and encrypted cluster', ['ping', 
   await until('tcpdump listens', WAIT_MS, () => capture.log().includes('listening on'));
   const argsOf = (index: number): string[] => ['--node-name', NAMES[index]!, '--log-level', 'trace'];
 
-  // The first host runs alone and open.
+  // The first host runs alone.
   const a = await startAlone(daemons, ha, argsOf(0));
-  t.match((await a.client('status')).stdout, /^cluster {4}OPEN$/m);
-  t.match(await problemsOf(a), [{ check: 'open-cluster', cure: /overlayd init --adopt/ }]);
+  t.match((await a.client('status')).stdout, /^cluster {4}none, this host runs alone$/m);
+  t.strictSame(await problemsOf(a), []);
   t.match(await a.client('invite'), { status: 4, stderr: /overlayd init.*\n.*OVL_NOT_MEMBER/ });
   const init = await a.client('init', '--encrypted');
   const { id } = await clusterOf(a);
@@ -74,7 +74,7 @@ netnsTest('init, join and invite make a closed and encrypted cluster', ['ping', 
   const networks = 'networks: ["name=overlay,vni=4096,subnet=10.42.0.0/16", "name=own,vni=7,encrypted"]';
   writeFileSync(yaml, `join: [${second}]\n${networks}\n`);
   let c = await startAlone(daemons, hc, [...argsOf(2), '--config', yaml]);
-  const stranger = await startAlone(daemons, hd, [], { join: [ha] });
+  const stranger = await startAlone(daemons, hd, ['--open'], { join: [ha] });
   await Promise.all([a, b, c].map((daemon) => allKnown(daemon, 3)));
   t.match((await c.client('status')).stdout, `cluster    ${id}, closed, 3 hosts\n`);
 
@@ -161,7 +161,7 @@ netnsTest('init, join and invite make a closed and encrypted cluster', ['ping', 
   ];
   await Promise.all(restarted.map((daemon) => allKnown(daemon, 3)));
   t.match(c.log(), `  cluster     ${id}, closed, 3 hosts`);
-  t.notMatch(c.log(), /cluster is open|cannot join/);
+  t.notMatch(c.log(), /cannot join/);
 });
 
 netnsTest('run --init prints a token on a terminal, and nowhere else', ['script'], async (t) => {
@@ -194,7 +194,6 @@ netnsTest('run --init prints a token on a terminal, and nowhere else', ['script'
   const environment = ['env', `OVERLAYD_STATE_DIR=${stateOf(hb)}`, `OVERLAYD_ADVERTISE_ADDR=${hb.ipv4}`];
   const { stdout } = await hb.exec([...environment, process.execPath, MAIN, ...doctor], WAIT_MS);
   t.match(stdout, /membership: .*is damaged/);
-  t.notMatch(stdout, 'open-cluster');
   t.match(await command(hb, ['leave', '--forget']), { status: 0 });
   b = await startAlone(daemons, hb, [], { wrapper: ['env', `OVERLAYD_JOIN=${token}`] });
   await allKnown(b, 2);

@@ -125,7 +125,7 @@ rootTest(
     for (const { directory } of [a, b, c]) {
       const log = readFileSync(`${directory}/overlayd.log`, 'utf8');
       t.match(log, 'is up');
-      t.notMatch(log, /ovd1\.|cluster is open/, 'the log has no token, and the daemon was never open');
+      t.notMatch(log, /ovd1\.|runs alone/, 'the log has no token, and the daemon never ran alone');
     }
   },
 );

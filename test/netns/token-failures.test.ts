@@ -169,13 +169,16 @@ netnsTest('a lost answer, a taken name, a clone, and leave --forget', ['iptables
   // Hosts of an open cluster neither create nor join a closed one, whether they run or not.
   await Promise.all([b, c].map((daemon) => daemon.stop()));
   for (const host of [hb, hc]) rmSync(stateOf(host), { recursive: true });
-  [b, c] = await Promise.all([startAlone(daemons, hb), startAlone(daemons, hc, [], { join: [hb] })]);
+  [b, c] = await Promise.all([
+    startAlone(daemons, hb, ['--open']),
+    startAlone(daemons, hc, ['--open'], { join: [hb] }),
+  ]);
   await allKnown(b, 2);
   t.match(await b.client('init'), { status: 1, stderr: /with h3\n.*init --adopt/ });
   await t.rejects(joinWith(b, unused.token), { code: 'OVL_HAS_PEERS', hint: /leave --forget/ });
   await b.stop();
   t.match(await command(hb, ['join', unused.token]), { status: 1, stderr: /OVL_HAS_PEERS/ });
-  const founder = hb.startDaemon({ join: [], args: ['--init'] });
+  const founder = hb.startDaemon({ join: [], open: false, args: ['--init'] });
   await until('the daemon ends', WAIT_MS, () => !founder.process.running);
   t.match(founder.log(), /OVL_HAS_PEERS/);
   t.notOk(existsSync(clusterFileOf(hb)));

@@ -102,7 +102,7 @@ rootTest(
       sub.match(await must(`${PACKAGING}install.sh`), /systemctl restart overlayd$/, 'an upgrade');
       await removeNetwork();
 
-      const script = 'exec overlayd run --remove-taps-on-exit';
+      const script = 'OVERLAYD_MISTYPED=1 exec overlayd run --remove-taps-on-exit';
       const foreground = host.spawn(systemd.inside(['sh', '-c', `echo $$ >/run/test.pid; ${script}`]));
       await until('the daemon runs in the foreground', 30_000, () => / is up"/.test(foreground.log()));
       sub.match(await must('overlayd', 'config', 'show'), `${CONFIG}:1:1`, 'it has read the default file');
@@ -189,6 +189,8 @@ rootTest(
     await t.test('reloads and the journal', async (sub) => {
       const logged = (priority: string): Promise<string> =>
         systemd.run('journalctl', '-u', 'overlayd', '-o', 'cat', '-p', `${priority}..${priority}`);
+      await must('sh', '-ec', 'systemctl set-environment OVERLAYD_MISTYPED=1; systemctl restart overlayd');
+      await must('systemctl', 'unset-environment', 'OVERLAYD_MISTYPED');
       configure('log-level: debug\n');
       await must('systemctl', 'reload', 'overlayd');
       sub.match(await must('overlayd', 'config', 'show'), /log-level +debug/, 'applied when it returns');
@@ -199,7 +201,7 @@ rootTest(
       await until('the refusal is an error in the journal', 10_000, async () =>
         /^\{"level":"error".*reload refused/m.test(await logged('err')),
       );
-      sub.match(await logged('warning'), /^\{"level":"warn".*open/m);
+      sub.match(await logged('warning'), /^\{"level":"warn".*unknown variable/m);
       sub.notMatch(`${await logged('err')}${await logged('warning')}`, /is up|"level":"(info|debug)"/);
       sub.match(await logged('info'), `overlayd ${VERSION} is up`);
 

@@ -98,6 +98,7 @@ rootTest('the check reads the output and the state of every release', PROBLEM, a
   await shell(host, `mkdir -p /run/overlayd /etc/overlayd && ${process.execPath} -e "${listen}"`);
 
   await t.test('the members of each release', async (sub) => {
+    writeFileSync(host.path(CONFIG), 'keyring: /etc/overlayd/keyring');
     for (const release of RELEASES.slice(0, RELEASES.indexOf(PREVIOUS))) {
       await installSample(host, release);
       sub.match(await check(host), /are up: h2 \((unknown version|0\.\d\.0)\)\.\n[^]*exit 1/, release);
@@ -158,6 +159,40 @@ rootTest('the check reads the output and the state of every release', PROBLEM, a
     sub.match(await check(host), /does not respond[^]*exit 1/, 'a missing response is no lack of leases');
   });
 
+  await t.test('open clusters', async (sub) => {
+    const isOpen = /is in an open cluster.*\n.*\n {2}overlayd init --adopt\n.*\n {2}open: true\nexit 1/;
+    const checkWith = (text: string): Promise<string> => {
+      writeFileSync(host.path(CONFIG), text);
+      return check(host);
+    };
+    await installSample(host, PREVIOUS);
+    printAt(host, 'peers', []);
+    for (const text of [sample(PREVIOUS, 'overlayd.yaml'), 'open: false', 'join: [a] # open: true'])
+      sub.match(await checkWith(text), isOpen);
+    for (const text of ['open: true', '{ join: [a], "open": yes }', 'keyring: /keys'])
+      sub.equal(await checkWith(text), PASSES, text);
+    sub.match(await checkWith('keyring: /keys\ngossip-encryption: transition'), /"transition"[^]*exit 1/);
+
+    printAt(host, 'config show', [{ key: 'open', value: true, from: '--open' }]);
+    sub.equal(await checkWith(''), PASSES, 'a daemon outside the service has the flag');
+    await shell(host, 'mv /run/overlayd/overlayd.sock /run/overlayd/aside');
+    sub.match(await check(host), isOpen, 'a stopped daemon has left its peers in the state directory');
+    for (const line of ['ExecStart=/usr/bin/overlayd run --open', 'Environment=OVERLAYD_OPEN=true']) {
+      save(host, 'units/overlayd.service', `[Service]\nType=oneshot\nExecStart=/bin/true\n${line}\n`);
+      await shell(host, 'systemctl daemon-reload');
+      sub.equal(await check(host), PASSES, line);
+    }
+    await shell(host, `rm units/overlayd.service ${STATE}/peers.json; systemctl daemon-reload`);
+    sub.match(await check(host), isOpen, 'the roster remembers a host that has left');
+
+    await shell(host, `rm ${STATE}/roster.json`);
+    for (const text of ['', 'join: []', 'join:\n  - ovd1.A', 'join-all: true', 'init: true\njoin: [a]'])
+      sub.equal(await checkWith(text), PASSES, `a host that never had a peer passes with "${text}"`);
+    for (const text of ['join: [a]', 'join:\n  - a', 'join: a'])
+      sub.match(await checkWith(text), /joins other hosts by address[^]*exit 1/, text);
+    await shell(host, 'mv /run/overlayd/aside /run/overlayd/overlayd.sock');
+  });
+
   await t.test('removed settings', async (sub) => {
     await installSample(host, PREVIOUS, 'closed/');
     cpSync(samplePath(PREVIOUS, 'overlayd.yaml'), host.path(CONFIG));
@@ -182,6 +217,7 @@ rootTest('the check reads the output and the state of every release', PROBLEM, a
 
   await t.test('firewall rules that have no copy yet', async (sub) => {
     await installSample(host, OLD);
+    writeFileSync(host.path(CONFIG), 'open: true');
     printAt(host, 'peers', []);
     await shell(host, 'iptables -N DOCKER-USER; ip6tables -N DOCKER-USER');
     for (const [command, matches, isRefused] of [
@@ -224,7 +260,10 @@ rootTest('the check reads the output and the state of every release', PROBLEM, a
     sub.equal(await outputOf(host, 'unshare --mount sh image.sh'), PASSES, 'a chroot passes');
 
     await shell(host, `iptables -F DOCKER-USER; mv ${STATE} /var/lib/other`);
-    writeFileSync(host.path(CONFIG), "state-dir: '/var/lib/other' # moved\nsocket: /run/other.sock\n");
+    writeFileSync(
+      host.path(CONFIG),
+      "state-dir: '/var/lib/other' # moved\nsocket: /run/other.sock\nopen: true\n",
+    );
     sub.equal(await check(host), PASSES, 'a stopped daemon passes');
     sub.match(
       await outputOf(host, `flock /var/lib/other/lock ${SCRIPT}`),
@@ -304,6 +343,8 @@ rootTest(
       sub.match(refusal, `these hosts are up: ${b.host.name} (0.3.0).`);
 
       await onAll(stepIn(refusal, 'systemctl stop'));
+      sub.match(await refusalAt(sub, a), 'This host is in an open cluster');
+      await onAll(`echo '${stepIn(refusal, 'open:')}' >>${CONFIG}`);
       await onAll(install('current'));
       await onAll(stepIn(refusal, 'systemctl start'));
       await untilConnected(VERSION);

@@ -10,7 +10,7 @@ import { pings } from '../netns/outside.ts';
 import { systemdProblem } from '../netns/systemd-host.ts';
 import { tokenIn } from '../netns/tokens.ts';
 
-const PROBLEM = testbedProblem()?.message ?? systemdProblem() ?? missing(['iptables', 'ping', 'script']);
+const PROBLEM = testbedProblem()?.message ?? systemdProblem() ?? missing(['iptables', 'ping']);
 
 /** A host that is down blocks the removal of a network on which it has a container. */
 const REMOVE_BLUE = 'overlayd networks rm blue || ! overlayd networks inspect blue';
@@ -33,8 +33,8 @@ rootTest('a new host, a seed of a closed cluster, and a host that is gone', PROB
     runDrill(t, {
       at: b,
       others: [a],
-      check: 'seed',
-      what: /closes the connection/,
+      check: 'config',
+      what: /cannot join \S+ by address/,
       works: () => a.sees(b),
       follow: async (fix) => {
         const token = tokenIn(await fix.type(/^overlayd invite/, a));
@@ -73,29 +73,6 @@ rootTest('a host that has taken over the address of a lost one', PROBLEM, async 
     works: () => a.succeeds(REMOVE_BLUE),
     follow: (fix) => fix.type(/peers rm h2$/),
     lifts: OF_BLUE,
-  });
-});
-
-rootTest('an open cluster', PROBLEM, async (t) => {
-  const [a, b, stranger] = (await bootHosts(t, 3)) as [ServiceHost, ServiceHost, ServiceHost];
-  for (const host of [b, stranger]) await host.set(`join: [${a.host.ipv4}]`);
-  await a.restart();
-  await b.restart();
-  await runDrill(t, {
-    at: a,
-    others: [b],
-    check: 'open-cluster',
-    what: /any machine that reaches port 7946 can join/,
-    works: async () => {
-      await stranger.restart();
-      const hasJoined = await stranger.succeeds(`overlayd join ${a.host.ipv4} && overlayd leave`);
-      await stranger.type('systemctl stop overlayd');
-      return !hasJoined && a.sees(b);
-    },
-    // The command asks for a confirmation at the terminal.
-    follow: (fix) =>
-      fix.do(/"(overlayd init --adopt)"/, ([, line]) => a.type(`echo y | script -qec '${line}' /dev/null`)),
-    unrelated: ['keyring'],
   });
 });
 

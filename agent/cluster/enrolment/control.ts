@@ -64,7 +64,7 @@ export interface ControlParts {
   readonly stateDir: string;
   readonly node: EnrolmentNode;
   readonly file: ClusterFile;
-  readonly keys: Pick<GossipKeys, 'require' | 'isClosed' | 'encryption'>;
+  readonly keys: Pick<GossipKeys, 'require' | 'isClosed' | 'runsAlone' | 'encryption'>;
   readonly gossip: Pick<Gossip, 'swim' | 'join' | 'joining' | 'leave' | 'isAlone'>;
   /** Undefined until the daemon knows its networks and their containers. No token is used before that. */
   readonly networks: () =>
@@ -134,7 +134,7 @@ export class ClusterControl implements ClusterCommands {
     const setAside = [...(this.#parts.networks()?.notices ?? [])];
 
     return {
-      access: keys.isClosed ? 'closed' : keys.encryption.mode === 'required' ? 'keyring' : 'open',
+      access: this.#access(),
       ...(cluster !== undefined && {
         id: shortId(cluster.id),
         members: node.members().size,
@@ -308,6 +308,13 @@ export class ClusterControl implements ClusterCommands {
       if (!this.#isBusy) log.error({ invitation }, `cannot join the cluster: ${error}. ${hint}`);
       if (this.#pending !== undefined && readToken(this.#pending).id === invitation) this.#dropPending();
     }
+  }
+
+  #access(): ClusterInfo['access'] {
+    const { keys } = this.#parts;
+    if (keys.isClosed) return 'closed';
+    if (keys.runsAlone) return 'alone';
+    return keys.encryption.mode === 'required' ? 'keyring' : 'open';
   }
 
   /** A command that fails leaves the address as it was. */

@@ -48,8 +48,10 @@ export type RoleChange = z.infer<typeof roleChangeSchema>;
 
 export const clusterSchema = z.object({
   access: z
-    .enum(['open', 'keyring', 'closed'])
-    .describe('open: any machine can join; keyring: a host needs the key file; closed: it needs a token'),
+    .enum(['alone', 'open', 'keyring', 'closed'])
+    .describe(
+      'alone: this host is in no cluster, and no host can join; open: any machine can join; keyring: a host needs the key file; closed: it needs a token',
+    ),
   id: z.string().optional().describe('Absent unless this host is a member of a closed cluster'),
   members: count.optional().describe('Number of admitted hosts, including this one'),
   ephemeral: z.boolean().optional().describe('This host is removed automatically when it is gone'),

@@ -10,7 +10,7 @@ import { forgetCluster } from './forget.ts';
 import { checkNoFormerPeers } from './refusals.ts';
 
 export interface ClusterStart {
-  /** For the gossip keys. Undefined: the cluster is open, or uses a keyring. */
+  /** For the gossip keys. Undefined: this host runs alone, or its cluster is open or uses a keyring. */
   readonly mode: 'closed' | 'adopting' | undefined;
   /** The request from the options `init` and `join`. A request in cluster.json takes precedence. */
   readonly configured: ClusterRequest | undefined;

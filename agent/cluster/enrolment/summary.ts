@@ -3,6 +3,9 @@ import { SOME_NETWORKS, inviteWith } from '../../platform/base/invite-advice.ts'
 import type { ClusterInfo, Role } from './schemas.ts';
 import { setAndRestart } from '../../platform/base/setting.ts';
 
+/** Replaces the line about the gossip key on a host that runs alone. */
+export const NO_GOSSIP = 'no key is needed, because this host neither sends nor answers gossip';
+
 export function clusterText({
   access,
   id,
@@ -14,6 +17,7 @@ export function clusterText({
   allowedNetworks,
   workerName,
 }: ClusterInfo): string {
+  if (access === 'alone') return 'none, this host runs alone';
   if (access === 'open') return 'OPEN';
   if (access === 'keyring') return 'hosts need the keyring';
   if (id === undefined) return `closed, not admitted${joining === undefined ? '' : `: ${joining.error}`}`;

@@ -27,7 +27,6 @@ import { ClusterKeysControl } from './cluster-keys-control.ts';
 import type { GossipKeys } from './gossip-keys.ts';
 import { checkEarlierCluster, checkUndecryptable } from './key-mismatch.ts';
 import { KeyringControl } from './keyring-control.ts';
-import { checkOpenCluster } from './open-cluster.ts';
 import type { GossipEncryption } from './schemas.ts';
 
 export interface KeyringOptions {
@@ -118,9 +117,7 @@ export class KeyringFeature implements Feature {
     const { keys } = this.#options;
     const { keyringFile } = this.#config;
     return [
-      ...(keys.isClosed
-        ? checkIgnoredKeyring(keyringFile)
-        : [...checkOpenCluster(this.#config), ...checkKeyringFile(keyringFile)]),
+      ...(keys.isClosed ? checkIgnoredKeyring(keyringFile) : checkKeyringFile(keyringFile)),
       ...this.#foreignGossip(),
       ...checkKeys(this.#control()?.list() ?? [], keys.isClosed),
     ];
@@ -207,6 +204,10 @@ export class KeyringFeature implements Feature {
   #needed(): KeyringControl | ClusterKeysControl {
     const control = this.#control();
     if (control !== undefined) return control;
+    if (this.#options.keys.runsAlone)
+      throw new OverlaydError('OVL_NO_KEYRING', 'this host runs alone, so it has no gossip keys', {
+        hint: 'It gets them from "overlayd init" or "overlayd join TOKEN".',
+      });
     throw new OverlaydError('OVL_NO_KEYRING', 'this host has no keyring, so its gossip is not encrypted', {
       hint: `Set ${setting('keyring')} to a key file, and restart overlayd. While other hosts have none, also set ${setting('gossip-encryption', 'transition')}.`,
     });

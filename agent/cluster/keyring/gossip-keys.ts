@@ -1,6 +1,6 @@
 /**
  * The gossip keys of this host, and their source: none, the operator's file (`--keyring`), or a closed
- * cluster.
+ * cluster. A host without a source gossips only in an open cluster, and otherwise runs alone.
  *
  * The source can change to a closed cluster while the daemon runs. Gossip, tunnels and echoes therefore share
  * one `encryption` object, and read its mode and keys whenever they need them.
@@ -85,6 +85,11 @@ export class GossipKeys {
     return this.#cluster !== undefined;
   }
 
+  /** This host requires a key but has no source of keys, so it neither sends nor answers gossip. */
+  get runsAlone(): boolean {
+    return this.#cluster === undefined && this.#operator === undefined && !this.#config.isOpen;
+  }
+
   /**
    * For a host that founds or joins a closed cluster. It sends no gossip until it has a key of that cluster.
    */
@@ -112,6 +117,7 @@ export class GossipKeys {
   }
 
   #mode(): EncryptionMode {
+    if (this.runsAlone) return 'required';
     if (this.#cluster === undefined) return this.#operator?.mode ?? 'off';
     return this.#cluster.adoption === 'open' ? 'transition' : 'required';
   }

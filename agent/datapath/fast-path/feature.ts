@@ -57,7 +57,7 @@ export class FastPathFeature implements Feature, FastPath {
     const { config, isClosedCluster, trial, dataplane, log } = options;
     this.#options = options;
     this.#filters = new InterfaceFilters(options.interfaces, log);
-    this.#choice = chooseMode(config.fastPath, isClosedCluster, config.keyringFile !== undefined);
+    this.#choice = chooseMode(config.fastPath, isClosedCluster, config);
     this.#refusal = trial.refusal;
     this.#cache = this.#mapIntoCore(trial.cache);
     this.#ports = new PortFilters({

@@ -31,15 +31,15 @@ export interface Choice {
 export function chooseMode(
   configured: FastPathMode | undefined,
   isClosedCluster: boolean,
-  hasKeyring = false,
+  { keyringFile, isOpen }: Partial<Pick<RunConfig, 'keyringFile' | 'isOpen'>> = {},
 ): Choice {
   if (configured !== undefined) return { mode: configured, reason: 'as configured' };
-  return isClosedCluster
-    ? { mode: 'on', reason: 'the default in a closed cluster' }
-    : {
-        mode: 'local',
-        reason: `the default in ${hasKeyring ? 'a cluster with a keyring' : 'an open cluster'}`,
-      };
+  if (isClosedCluster) return { mode: 'on', reason: 'the default in a closed cluster' };
+  if (keyringFile !== undefined) return { mode: 'local', reason: 'the default in a cluster with a keyring' };
+  return {
+    mode: 'local',
+    reason: `the default ${isOpen ? 'in an open cluster' : 'on a host that runs alone'}`,
+  };
 }
 
 export function knownRefusal(

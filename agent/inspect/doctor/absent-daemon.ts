@@ -1,8 +1,8 @@
 /**
  * Advice for a daemon that cannot be reached, for the doctor and for all other commands.
  *
- * A daemon that starts without `init` or `join` forms an open cluster. So a host without a cluster is sent to
- * those commands, and not told to start the daemon.
+ * A daemon that starts without `init` or `join` runs alone. So a host without a cluster is sent to those
+ * commands, which also start the daemon.
  */
 import { statSync } from 'node:fs';
 import { join } from 'node:path';

@@ -1,24 +1,54 @@
 /** Checks a configuration file that no daemon runs with, and the files that it names. */
+import { existsSync } from 'node:fs';
 import { addressOf } from '../../../proto/prefix.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { findingOf } from '../../platform/base/findings/finding.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
 import { canonicalIp } from '../../platform/config/address.ts';
+import { DEFAULT_CONFIG } from '../../platform/config/defaults.ts';
 import { readConfigFile } from '../../platform/config/files/file.ts';
 import { loadConfig } from '../../platform/config/load.ts';
+import type { RunConfig } from '../../platform/config/run-config.ts';
 import { thisMachine } from '../../platform/config/underlay.ts';
 import type { Machine } from '../../platform/config/underlay.ts';
+import { checkAccess } from '../../cluster/enrolment/access.ts';
 import { checkIdentitiesFile } from '../../cluster/identity/checks.ts';
 import { checkKeyringFile } from '../../cluster/keyring/checks.ts';
 import { checkStateDir } from '../../platform/store/checks.ts';
 import { FORMAT_ERROR } from '../../platform/store/format-file.ts';
+import { output } from './command.ts';
+
+/** The flags and variables that can give a daemon its cluster, in the output of `systemctl show`. */
+const ACCESS_IN_UNIT = /--(open|keyring|init|join)\b|OVERLAYD_(OPEN|KEYRING|INIT|JOIN)=|^EnvironmentFiles=./m;
 
 export async function checkConfigFile(configFile: string): Promise<Finding[]> {
   try {
     const { config } = await loadConfig({ flags: {}, environment: {}, configFile }, thisMachine);
-    return [...checkKeyringFile(config.keyringFile), ...checkIdentitiesFile(config.identitiesFile)];
+    return [
+      ...(await checkAccessSettings(config, configFile)),
+      ...checkKeyringFile(config.keyringFile),
+      ...checkIdentitiesFile(config.identitiesFile),
+    ];
   } catch (error) {
     return checkRefusedConfig(configFile, withOtherHostHint(error));
+  }
+}
+
+/** The refusal of `checkAccess`, unless its inputs are hidden from this user or from this file. */
+export async function checkAccessSettings(
+  config: RunConfig,
+  configFile = DEFAULT_CONFIG,
+): Promise<Finding[]> {
+  try {
+    checkAccess(config);
+    return [];
+  } catch (error) {
+    const isStateHidden = existsSync(config.stateDir) && !existsSync(`${config.stateDir}/.`);
+    if (isStateHidden) return [];
+
+    const show = ['show', '--property=ExecStart,Environment,EnvironmentFiles', 'overlayd.service'];
+    const unit = configFile === DEFAULT_CONFIG ? await output('systemctl', show) : '';
+    return ACCESS_IN_UNIT.test(unit) ? [] : [findingOf('config', error)];
   }
 }
 

@@ -27,12 +27,11 @@ import type { Status } from '../status/schemas.ts';
 import { explainAbsence } from './absent-daemon.ts';
 import type { AbsenceOptions } from './absent-daemon.ts';
 import { CAUSE, withCauses } from '../../platform/base/findings/causes.ts';
-import { checkConfigFile, checkRefusedConfig, valueIn } from './config-checks.ts';
+import { checkAccessSettings, checkConfigFile, checkRefusedConfig, valueIn } from './config-checks.ts';
 import { checkDocker } from './docker-checks.ts';
 import type { OwnFacts } from './docker-checks.ts';
 import { checkIdentitiesFile } from '../../cluster/identity/checks.ts';
 import { checkKeyringFile } from '../../cluster/keyring/checks.ts';
-import { checkOpenCluster } from '../../cluster/keyring/open-cluster.ts';
 import { checkStateDir } from '../../platform/store/checks.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
 import { findingOf, sorted } from '../../platform/base/findings/finding.ts';
@@ -142,8 +141,8 @@ async function examineAbsent(error: OverlaydError, options: AbsenceOptions): Pro
   if (configFile === undefined || configFile === unitConfig)
     findings.push(...(await checkUnitFailure(kind === 'new-host' ? 'enrol' : 'restart')));
   if (kind === 'new-host') {
-    // There is no cluster yet, neither an open one nor one that has not admitted this host.
-    const others = findings.filter(({ check }) => check !== 'open-cluster' && check !== 'membership');
+    // There is no cluster yet that could have admitted this host.
+    const others = findings.filter(({ check }) => check !== 'membership');
     return { findings: [{ ...daemon, id: CAUSE.newHost }, ...others], own, isDaemonUp: false };
   }
   const marked = findings.map((each) => (preventsStart(each) ? { ...each, id: CAUSE.cannotStart } : each));
@@ -223,7 +222,8 @@ async function withoutDaemon(
     ...checkStateDir(config.stateDir),
     ...(startsClosed(config)
       ? checkClusterFile(config.stateDir, config.isInit || config.isKubernetes || config.token !== undefined)
-      : [...checkOpenCluster(config), ...checkKeyringFile(config.keyringFile)]),
+      : checkKeyringFile(config.keyringFile)),
+    ...(await checkAccessSettings(config, configFile)),
     ...checkIdentitiesFile(config.identitiesFile),
     ...(await checkPortsFree(config)),
     ...(await checkSeeds(config.join)),

@@ -21,7 +21,7 @@ const NEXT_STEP = {
   enrol: 'repeat "overlayd init" or "overlayd join"',
 } as const;
 
-/** A host without a cluster must not be told to start the service, which would form an open cluster. */
+/** A host without a cluster is not told to start the service, which would run alone. */
 export async function checkUnitFailure(next: keyof typeof NEXT_STEP): Promise<Finding[]> {
   if (!existsSync(SYSTEMD)) return [];
   const shown = await showBetweenAttempts();

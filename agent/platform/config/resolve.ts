@@ -37,7 +37,8 @@ export async function resolveConfig(
   const token = tokenOf(raw, locate);
   const isClosed =
     token !== undefined || values.isInit || values.isKubernetes || new ClusterFile(stateDir).exists();
-  checkEncryption(raw, isClosed, locate);
+  // A host that runs alone sends nothing unencrypted, and gets keys with its cluster.
+  checkEncryption(raw, isClosed || !values.isOpen, locate);
   const nodeName = raw['node-name'] ?? defaultNodeName(machine);
   const join = (raw.join ?? []).flatMap((text) => seedsOf(text, gossipPort));
   const before = machine.underlayBefore(stateDir);

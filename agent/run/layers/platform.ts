@@ -1,5 +1,6 @@
 /** Opens the platform layer: the state directory, and what every feature needs from the process. */
 import { chmodSync } from 'node:fs';
+import { checkAccess } from '../../cluster/enrolment/access.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { Log } from '../../platform/base/log.ts';
@@ -42,6 +43,8 @@ export function openPlatform(
   const notices = new Notices();
   features.add({ findings: () => notices.recent(monotonicMs()) });
   features.add(claimStateDirectory(config));
+  // A refused start must leave the directory in the format that the previous version can read.
+  checkAccess(config);
   migrateState(config.stateDir, log);
   features.add(new BackgroundWriter(config.stateDir));
   return { ...given, running: { now: config }, notices, fail: (error) => failures.emit(error), failed };

@@ -59,7 +59,7 @@ start() { # HOST CAPABILITY,... KIB|unlimited [OPTION...]
     [ -z "${cgroup:-}" ] || echo 0 >"$cgroup/cgroup.procs"
     exec nsenter -F "-n/run/netns/host$host" -- capsh "--drop=${others%,}" --shell=/usr/bin/overlayd -- run --node-name "host$host" \
       --advertise-addr "192.0.2.$host" --socket "/run/host$host/socket" --state-dir "/run/host$host/state" \
-      --docker-socket none --host-link off --fast-path on "$@"
+      --docker-socket none --host-link off --fast-path on --open "$@"
   ) >>"/tmp/host$host.log" 2>&1 &
   echo $! >"/run/host$host/pid"
   retry grep -q 'is up' "/tmp/host$host.log"

@@ -49,7 +49,7 @@ export function joinCommand(context: CliContext): Command {
     [
       'overlayd join ovd1.AH88mgK…',
       'overlayd join - < file    the token may be anywhere in the text',
-      'overlayd join 192.0.2.1',
+      'overlayd join 192.0.2.1   on a member, with a keyring, or in an open cluster',
       'overlayd join host-a:7946 host-b:7946',
     ],
   )

@@ -7,7 +7,7 @@ import { formatHostPort } from '../../../platform/config/address.ts';
 import { threadsText } from '../../../platform/config/threads.ts';
 import { fastPathText } from '../../../datapath/fast-path/summary.ts';
 import { copiedStateFix } from '../../../cluster/enrolment/refusals.ts';
-import { clusterText } from '../../../cluster/enrolment/summary.ts';
+import { NO_GOSSIP, clusterText } from '../../../cluster/enrolment/summary.ts';
 import { NOT_READY } from '../../../cluster/gossip/readiness.ts';
 import type { Status } from '../schemas.ts';
 import { clientVerb, withClient } from '../../../platform/cli/client-command.ts';
@@ -67,7 +67,8 @@ function textOfError(error: unknown): string {
 /** Overwrites the terminal's contents without clearing the screen first, which would flicker. */
 const redrawn = (text: string): string => `\u001B[H${text.replaceAll('\n', '\u001B[K\n')}\u001B[J`;
 
-function encryptionText(gossip: Status['gossipEncryption']): string {
+function encryptionText({ cluster, gossipEncryption: gossip }: Status): string {
+  if (cluster.access === 'alone') return NO_GOSSIP;
   if (gossip === undefined || gossip.mode === 'off') return 'none, gossip is not encrypted';
   const { mode, primary, keys, next, waitingFor = [] } = gossip;
   const missing = waitingFor.length === 0 ? '' : `, waiting for ${printable(listedHosts(waitingFor))}`;
@@ -180,7 +181,7 @@ function renderStatus(context: CliContext, status: Status, options: ClientOption
     ...kubernetesLines(status),
     `cluster    ${printable(clusterText(status.cluster))}`,
     `gossip     ${gossipText(status)}`,
-    `encryption ${encryptionText(status.gossipEncryption)}`,
+    `encryption ${encryptionText(status)}`,
     `data       ${formatHostPort(status.dataPathAddr, status.dataPort)}, ${ioText(status)}, ${threadsText(status)}`,
     fastPathLine(status),
     priorityLine(status),

@@ -18,6 +18,7 @@ import { serviceCondition } from './service-condition.ts';
 
 const POLL_INTERVAL_MS = 100;
 const DEFAULT_TIMEOUT = '30s';
+const USUAL_ADVICE = 'See "overlayd status" and "overlayd peers", or use a longer --timeout.';
 const SERVICE_NAME = /^[\w.-]{1,255}$/;
 
 interface WaitOptions extends ClientOptions {
@@ -54,12 +55,7 @@ function parseCondition(text: string): Condition {
   if (name === 'ready' && value === undefined) {
     return { text, holds: async (client) => (await client.ask(statusApi.status)).ready };
   }
-  if (name === 'peers' && /^\d{1,6}$/.test(value ?? '')) {
-    return {
-      text,
-      holds: async (client) => (await client.ask(statusApi.status)).peers.alive >= Number(value),
-    };
-  }
+  if (name === 'peers' && /^\d{1,6}$/.test(value ?? '')) return peersCondition(text, Number(value));
   if (name === 'mac' && mac !== undefined) {
     return {
       text,
@@ -68,6 +64,22 @@ function parseCondition(text: string): Condition {
   }
   if (name === 'service' && value !== undefined && SERVICE_NAME.test(value)) return serviceCondition(value);
   throw new InvalidArgumentError('Expected ready, peers=N, mac=MAC or service=NAME.');
+}
+
+function peersCondition(text: string, count: number): Condition {
+  let runsAlone = false;
+  return {
+    text,
+    async holds(client) {
+      const { peers, cluster } = await client.ask(statusApi.status);
+      runsAlone = cluster.access === 'alone';
+      return peers.alive >= count;
+    },
+    advice: () =>
+      runsAlone
+        ? 'This host runs alone until you run "overlayd init" or "overlayd join TOKEN".'
+        : USUAL_ADVICE,
+  };
 }
 
 function onNetwork(condition: Condition, network: string): Condition {
@@ -105,6 +117,6 @@ async function waitFor(client: ApiClient, condition: Condition, timeoutMs: numbe
 
 function timedOut({ text, advice }: Condition, timeoutMs: number): OverlaydError {
   return new OverlaydError('OVL_WAIT_TIMEOUT', `"${text}" was not reached within ${timeoutMs / 1000} s`, {
-    hint: advice?.() ?? 'See "overlayd status" and "overlayd peers", or use a longer --timeout.',
+    hint: advice?.() ?? USUAL_ADVICE,
   });
 }

@@ -111,10 +111,6 @@ export const CHECKS = {
   names: ['Containers cannot resolve names.', 'names.md#where-names-do-not-work'],
   network: ['Hosts have defined a network differently.', 'networks.md'],
   networkd: ["systemd-networkd manages a TAP, so a container could change this host's routes."],
-  'open-cluster': [
-    'Any machine that reaches the gossip port can control the cluster.',
-    'open-clusters.md#close-a-running-cluster',
-  ],
   'path-mtu': ['The path to a host has a smaller MTU than the interface.', 'mtu.md'],
   peer: [
     'A host is down, or no other host can be reached.',

@@ -6,7 +6,10 @@ const CONFIG = { io: undefined };
 
 void tap.test('a configured mode wins over the default of the cluster', async (t) => {
   t.equal(chooseMode(undefined, false).mode, 'local');
-  t.equal(chooseMode(undefined, false, true).reason, 'the default in a cluster with a keyring');
+  t.equal(
+    chooseMode(undefined, false, { keyringFile: '/keys' }).reason,
+    'the default in a cluster with a keyring',
+  );
   t.equal(chooseMode(undefined, true).mode, 'on');
   t.equal(chooseMode('local', true).mode, 'local');
   t.equal(chooseMode('off', true).mode, 'off');

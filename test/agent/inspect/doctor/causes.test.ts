@@ -215,7 +215,7 @@ void tap.test('on a new host, all commands lead to init or join', async (t) => {
     findings.find(({ check }) => check === 'daemon'),
     { severity: 'error', cure: ENTER },
   );
-  t.notMatch(stdout, /cluster is open|--adopt/);
+  t.notMatch(stdout, /--adopt/);
 
   const units = ['docker.service', 'overlayd.service', 'overlayd-standby.socket'].map(
     (id) => `Id=${id}\nLoadState=loaded\nActiveState=inactive\nUnitFileState=disabled`,
