@@ -27,7 +27,7 @@ export function renderReport(report: StartupReport): string {
     `  socket      ${report.socket}`,
     `  docker      ${dockerText(report)}`,
     `  metrics     ${report.metricsAddr === undefined ? 'off' : `http://${report.metricsAddr}/metrics`}`,
-    ...(report.metricsAddr === undefined ? [] : [`  page        http://${report.metricsAddr}/`]),
+    ...(report.metricsAddr === undefined ? [] : ['  page        "overlayd status" prints its link']),
   ];
   if (networks.length > 0) {
     lines.push(

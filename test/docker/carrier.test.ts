@@ -24,13 +24,13 @@ import { NumberStream } from '../netns/traffic.ts';
 import { failures } from './driver-hosts.ts';
 import { Engine, engineProblem } from './engine.ts';
 import type { DockerContainer } from './engine.ts';
+import { pageReader } from '../netns/pages.ts';
 
 tap.setTimeout(600_000);
 
 const MAIN = fileURLToPath(new URL('../../agent/main.js', import.meta.url));
 const HELPER_SOCKET = 'overlayd-names.socket';
 const WAIT_MS = 60_000;
-const READ_PAGE = ['busybox', 'wget', '-qO-', 'http://127.0.0.1:9472/state.json'];
 
 /** The daemon as a terminal runs it: with all of root's capabilities, and without a descriptor store. */
 const foregroundUnit = (directory: string): string => `[Service]
@@ -168,7 +168,7 @@ rootTest(
     const status = await run(systemd.inside([process.execPath, MAIN, 'status']));
     t.match(status, { stdout: report });
     await until('the page shows the error', WAIT_MS, async () => {
-      const { stdout } = await host.exec(READ_PAGE);
+      const { stdout } = await host.exec(pageReader(/^page +(\S+)$/m.exec(status.stdout)![1]!));
       return stdout.includes('container two has lost its interface');
     });
     await engine.docker('restart', '-t', '0', 'two');

@@ -28,7 +28,7 @@ dockerTest('containers and services by name', async (t) => {
 
   const browser = new Browser((argv) => hosts.host(0).inside(argv));
   t.teardown(() => browser.close());
-  const tab = await browser.open('http://127.0.0.1:9472/');
+  const tab = await browser.open((await hosts.daemons[0]!.status()).page!);
   await tab.look({ width: 1_180, height: 1_020 });
   await tab.shows(
     '#containers tbody',

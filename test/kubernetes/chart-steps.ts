@@ -6,7 +6,7 @@ import type { Test } from 'tap';
 import { until } from '../../agent/demo/process.ts';
 import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
 import type { KubernetesCluster } from './cluster.ts';
-import { daemonPods, networkCondition } from './daemon-set.ts';
+import { daemonPods, networkCondition, statusOf } from './daemon-set.ts';
 import { STEP_MS } from './node.ts';
 import { namesOf, rolledOut } from './operation-steps.ts';
 import type { Probe } from './probe.ts';
@@ -87,12 +87,18 @@ export async function checkMetrics(t: Test, cluster: KubernetesCluster, pod: Pod
     'Prometheus scrapes each Node',
   );
 
-  const page = (from: Probe, host: string, name: string): Promise<string> =>
-    from.order('page', { host, port: 9472, path: name });
-  for (const { name, ipv4, probe } of allNodes) {
+  const page = (from: Probe, host: string, name: string, headers = {}): Promise<string> =>
+    from.order('page', { host, port: 9472, path: name, headers });
+  for (const node of allNodes) {
+    const { name, ipv4, probe } = node;
+    const key = { authorization: (await statusOf(cluster, node)).page!.replace(/.*#key=/, 'Bearer ') };
     t.match(await page(pod, ipv4, '/metrics'), 'overlayd_kubernetes_', `a pod reads the metrics of ${name}`);
-    t.match(await page(probe, ipv4, '/state.json'), pod.ip, 'the status page shows pods to the Node itself');
-    for (const client of [pod, outside])
+    t.match(
+      await page(probe, ipv4, '/state.json', key),
+      pod.ip,
+      'the page shows pods to the Node with the key',
+    );
+    for (const client of [probe, pod, outside])
       t.notMatch(await page(client, ipv4, '/state.json'), pod.ip, `the page hides pods from ${client.name}`);
   }
 }

@@ -147,8 +147,12 @@ const orders = {
     return found.map(({ address }) => address).sort();
   },
   aaaaRecordsOf: (name: string): Promise<string[]> => resolve6(name).catch(() => []),
-  page: (request: { host: string; port: number; path: string }): Promise<string> =>
-    httpGet({ ...request, agent: false }).then(text),
+  page: (request: {
+    host: string;
+    port: number;
+    path: string;
+    headers?: Record<string, string>;
+  }): Promise<string> => httpGet({ ...request, agent: false }).then(text),
   async srvRecordsOf(name: string): Promise<string[]> {
     const found = await resolveSrv(name).catch(() => []);
     return found.map((record) => `${record.name}:${record.port}`).sort();

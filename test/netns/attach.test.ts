@@ -14,6 +14,7 @@ import { AttachClient, PORT, addNamespace, interfacesOf, ipOf, resolve, startHos
 import { metricsOf, testbedFor } from './cluster.ts';
 import { netnsTest } from './guard.ts';
 import { SILENCE_MS, pings, seenAs, serve } from './outside.ts';
+import { linkOf, pageReader } from './pages.ts';
 
 tap.setTimeout(600_000);
 
@@ -112,8 +113,7 @@ netnsTest('two hosts with encrypted networks', PROGRAMS, async (t) => {
   await t.test('the commands show the namespaces', async (sub) => {
     sub.match(await overlayd(daemons[1]!, 'containers'), /web .*10\.88\.0\.9/);
     sub.match(await overlayd(daemons[1]!, 'explain client web'), /h1: delivers the packet to web/);
-    const page = `fetch('http://127.0.0.1:9472/state.json').then((r) => r.text()).then(console.log)`;
-    sub.match((await h2.exec([process.execPath, '-e', page])).stdout, '"web"');
+    sub.match((await h2.exec(pageReader(await linkOf(daemons[1]!)))).stdout, '"web"');
   });
 
   await t.test('the guard', async (sub) => {

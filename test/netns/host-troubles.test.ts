@@ -39,7 +39,7 @@ netnsTest('a blocked data port, then a dead host', ['ping', 'iptables', 'chromiu
 
   const browser = new Browser((argv) => first.inside(argv));
   t.teardown(() => browser.close());
-  const tab = await browser.open('http://127.0.0.1:9472/');
+  const tab = await browser.open((await a.status()).page!);
   const picture = async (name: string, width: number): Promise<void> => {
     await tab.look({ width, height: 800 });
     t.ok(await tab.value(`document.documentElement.scrollWidth <= ${width}`), `the page fits ${width} px`);

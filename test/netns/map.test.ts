@@ -13,7 +13,7 @@ import type { Tab } from './browser.ts';
 import { apiOf } from './closed-hosts.ts';
 import { attach } from './fast-path-hosts.ts';
 import { netnsTest } from './guard.ts';
-import { HERE, browserFor, picture, serve } from './pages.ts';
+import { HERE, browserFor, linkOf, picture, serve } from './pages.ts';
 import { createPoliced, listen, startPolicyBed, targets, wrongVerdicts } from './policy-bed.ts';
 
 tap.setTimeout(600_000);
@@ -28,8 +28,8 @@ interface Rectangle {
 
 async function openMap(t: Test, flows: FakeFlows): Promise<Tab> {
   const view = Object.assign(fakeView(), { findings: [] });
-  const server = await serve(t, routesOf(view, flows));
-  const tab = await browserFor(t).open(`http://127.0.0.1:${server.port}/`);
+  const link = await serve(t, routesOf(view, flows));
+  const tab = await browserFor(t).open(link);
   await tab.look({ width: 1_240, height: 900 });
   await tab.shows('#views', 'Map');
   await tab.follow('#views', 'Map');
@@ -248,7 +248,7 @@ netnsTest(
     const attempt = `timeout 2 bash -c ': </dev/tcp/${db.ips[0]}/5432' && echo opened`;
     const client = job.place.spawn(['sh', '-c', `for i in $(seq 300); do ${attempt}; sleep 1; done`]);
 
-    const tab = await browserFor(t, (argv) => first.host.inside(argv)).open(`${HERE}?map`);
+    const tab = await browserFor(t, (argv) => first.host.inside(argv)).open(await linkOf(first, '?map'));
     await tab.look({ width: 1_240, height: 900 });
     await tab.shows(
       '#flows tbody',

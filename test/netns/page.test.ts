@@ -13,7 +13,7 @@ import { AttachClient, addNamespace, ipOf, startHost } from './attached.ts';
 import { allLearnt, startCluster, testbedFor } from './cluster.ts';
 import { untilMeshPortIsOpen } from './fast-path-hosts.ts';
 import { netnsTest } from './guard.ts';
-import { HERE, browserFor, fits, picture, serve } from './pages.ts';
+import { HERE, browserFor, fits, linkOf, picture, serve } from './pages.ts';
 
 tap.setTimeout(600_000);
 
@@ -31,7 +31,7 @@ netnsTest('three hosts, one of which goes down', ['chromium'], async (t) => {
   await last.exec(['ping', '-n', '-c1', pinged.ipv4]);
   await allLearnt(daemons, containers);
 
-  const tab = await browserFor(t, (argv) => first.inside(argv)).open(HERE);
+  const tab = await browserFor(t, (argv) => first.inside(argv)).open(await linkOf(daemons[0]!));
   await tab.look({ width: 1_240, height: 900 });
   await tab.shows('#headline', /No problems found on h1|warning/);
   await tab.shows('#totals', '3 hosts · 1 network · 3 containers');
@@ -48,9 +48,10 @@ netnsTest('three hosts, one of which goes down', ['chromium'], async (t) => {
   await tab.shows('#containers .count', '1 of 3');
   t.equal(await tab.value('location.search'), `?find=h3+${last.ipv4}`);
 
-  const outside = await browserFor(t, (argv) => second.inside(argv)).open(`http://${first.ipv4}:9472/`);
+  const remoteLink = (await linkOf(daemons[0]!)).replace('127.0.0.1', first.ipv4);
+  const outside = await browserFor(t, (argv) => second.inside(argv)).open(remoteLink);
   await outside.shows('#hosts tbody', /h3\s+alive/);
-  await outside.shows('#note', 'shown on h1 itself');
+  await outside.shows('#note', /"overlayd status" on h1.*ssh -L/);
   t.notMatch(await outside.text('main'), /10\.42\.|10\.77\.0\.[23]/);
 
   await daemons[2]!.stop('SIGKILL');
@@ -102,7 +103,7 @@ netnsTest(
     // The port brings the first host its host link, and Chromium aborts its requests when addresses change.
     await untilMeshPortIsOpen(first, 6432, [4]);
 
-    const tab = await browserFor(t, (argv) => first.inside(argv)).open(HERE);
+    const tab = await browserFor(t, (argv) => first.inside(argv)).open(await linkOf(daemons[0]!));
     await tab.look({ width: 1_240, height: 900 });
     await tab.shows('#containers tbody', /web1\s+h2\s+healthy\s+blue\s+10\.88[^]*web2\s+h2\s+unhealthy/);
     await tab.shows('#services tbody', new RegExp(`shop\\s+blue\\s+${vip}\\s+1 of 2 up, 1 unhealthy\\s+h2`));
@@ -123,10 +124,10 @@ netnsTest(
     await tab.value('history.back()');
     await tab.shows('#subject', 'Container web1');
     t.strictSame(tab.complaints, []);
-    await tab.send('Page.navigate', { url: `${HERE}?service=db&network=data` });
+    await tab.send('Page.navigate', { url: await linkOf(daemons[0]!, '?service=db&network=data') });
     await tab.shows('#ports tbody', /all hosts \(mesh port\)\s+6432\/tcp\s+5432/);
     await picture(t, tab, 'ports');
-    await tab.send('Page.navigate', { url: `${HERE}?container=web3&host=h2` });
+    await tab.send('Page.navigate', { url: await linkOf(daemons[0]!, '?container=web3&host=h2') });
     await tab.shows('#absent', 'This container is not listed');
 
     await other.stop('SIGKILL');
@@ -159,7 +160,7 @@ netnsTest(
       allow: 'monitor:9100',
     });
 
-    const tab = await browserFor(t, (argv) => first.inside(argv)).open(HERE);
+    const tab = await browserFor(t, (argv) => first.inside(argv)).open(await linkOf(daemons[0]!));
     await tab.look({ width: 1_240, height: 900 });
     for (const option of ['internal', 'policy=deny', 'egress-via=internet@h1', ...registries])
       await tab.shows('#networks tbody', option);
@@ -175,7 +176,7 @@ netnsTest(
     await tab.shows('#rules tbody', /jobs\s+outbound\s+dns:example.org:443\s+stored entry \*/);
     await picture(t, tab, 'rules');
 
-    await tab.send('Page.navigate', { url: `${HERE}?host=h1` });
+    await tab.send('Page.navigate', { url: await linkOf(daemons[0]!, '?host=h1') });
     await tab.shows('#facts', /Egress host of\s+jobs, nightly-builds/);
     await tab.shows('#networks tbody', 'egress-via=internet@h1');
     await picture(t, tab, 'egress-host');
@@ -212,8 +213,8 @@ netnsTest('names are text, and a page for every width', ['chromium'], async (t) 
     host: name,
     network: entry.network,
   }));
-  const server = await serve(t, [...routesOf(view), ...flowRoutesOf(fakeFlows([], policies))]);
-  const tab = await browserFor(t).open(`http://127.0.0.1:${server.port}/`);
+  const link = await serve(t, [...routesOf(view), ...flowRoutesOf(fakeFlows([], policies))]);
+  const tab = await browserFor(t).open(link);
   await tab.shows('#headline', '7 errors');
   for (const list of ['hosts', 'networks', 'containers', 'problems']) {
     const text = await tab.text(`#${list}`);
@@ -259,8 +260,8 @@ netnsTest('names are text, and a page for every width', ['chromium'], async (t) 
 });
 
 netnsTest('a page that nobody sees asks nothing', ['chromium'], async (t) => {
-  const server = await serve(t, routesOf(fakeView()));
-  const tab = await browserFor(t).open(`http://127.0.0.1:${server.port}/`);
+  const link = await serve(t, routesOf(fakeView()));
+  const tab = await browserFor(t).open(link);
   await tab.shows('#headline', 'error');
   const questions = (): number => tab.requests.filter((url) => url.includes('state.json')).length;
   const before = questions();

@@ -2,11 +2,12 @@
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Test } from 'tap';
+import type { Daemon } from '../../agent/demo/hosts.ts';
+import { PageKey } from '../../agent/inspect/page/page-key.ts';
 import { Page } from '../../agent/inspect/page/page.ts';
 import type { Route } from '../../agent/platform/api/route.ts';
 import { Metrics } from '../../agent/platform/metrics/registry.ts';
 import { startMetrics } from '../../agent/platform/metrics/server.ts';
-import type { MetricsServer } from '../../agent/platform/metrics/server.ts';
 import { silentLog } from '../agent/platform/api/fake-view.ts';
 import { SOURCES, metricsOf } from '../agent/platform/metrics/fake-sources.ts';
 import { Browser } from './browser.ts';
@@ -22,17 +23,32 @@ export function browserFor(t: Test, inside?: (argv: readonly string[]) => readon
   return browser;
 }
 
-/** The page of a daemon that is not there. */
-export async function serve(t: Test, routes: readonly Route[]): Promise<MetricsServer> {
+/** The link that `overlayd status` prints, with a query such as `?map`. */
+export async function linkOf(daemon: Daemon, query = ''): Promise<string> {
+  return (await daemon.status()).page!.replace('#', `${query}#`);
+}
+
+/** A command that prints the data of the full page on the daemon's host. */
+export function pageReader(link: string): string[] {
+  const script = `const { origin, hash } = new URL(process.argv[1]);
+    const headers = { authorization: hash.replace('#key=', 'Bearer ') };
+    fetch(origin + '/state.json', { headers }).then((reply) => reply.text()).then(console.log)`;
+  return [process.execPath, '-e', script, link];
+}
+
+/** Serves the page of a daemon that is not there, and returns its link. */
+export async function serve(t: Test, routes: readonly Route[]): Promise<string> {
+  const key = new PageKey('ab'.repeat(16));
   const page = new Page(
     routes,
     metricsOf(() => SOURCES),
+    key,
   );
   const health = { heartbeatAgeMs: () => 0, notReady: () => undefined };
   const options = { metrics, health: () => health, site: () => page, log: silentLog };
   const server = await startMetrics({ host: '127.0.0.1', port: 0 }, options);
   t.teardown(() => server.close());
-  return server;
+  return key.linkAt({ host: '127.0.0.1', port: server.port });
 }
 
 /** Whether everything fits beside each other. */

@@ -2,7 +2,7 @@
 import { until } from '../../agent/demo/process.ts';
 import { testbedFor } from './cluster.ts';
 import { netnsTest } from './guard.ts';
-import { HERE, browserFor } from './pages.ts';
+import { browserFor, linkOf } from './pages.ts';
 import { callPlugin, cniCall } from './plugin-script.ts';
 import { RECORDED } from './recorded-calls.ts';
 import { WAIT_MS, invite, startAlone } from './tokens.ts';
@@ -40,7 +40,7 @@ netnsTest('a worker serves Podman and CNI only on its networks', ['chromium', 'c
   t.equal(refused.status, 1);
   t.match(JSON.stringify(refused.output), GRANT);
 
-  const tab = await browserFor(t, (argv) => admin.host.inside(argv)).open(HERE);
+  const tab = await browserFor(t, (argv) => admin.host.inside(argv)).open(await linkOf(admin));
   await tab.look({ width: 1_240, height: 900 });
   await tab.shows('#hosts tbody', /h1\s[^]*admin[^]*h2\s[^]*worker.*blue/);
 

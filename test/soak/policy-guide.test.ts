@@ -9,7 +9,7 @@ import { stringify } from 'yaml';
 import { until } from '../../agent/demo/process.ts';
 import { bareHostsProblem, promptedCommands, shell, startBareHosts } from '../docker/bare-hosts.ts';
 import { missing, rootTest } from '../netns/guard.ts';
-import { HERE, browserFor } from '../netns/pages.ts';
+import { browserFor } from '../netns/pages.ts';
 import { tokenIn } from '../netns/tokens.ts';
 
 const PICTURES = process.env['OVERLAYD_PICTURES'];
@@ -116,7 +116,8 @@ rootTest(
       `no request has failed since ${enforcedAt}, when deny was set`,
     );
 
-    const tab = await browserFor(t, (argv) => a.host.inside(argv)).open(`${HERE}?map`);
+    const link = /^page +(\S+)$/m.exec(await shell(a, 'overlayd status'))![1]!;
+    const tab = await browserFor(t, (argv) => a.host.inside(argv)).open(link.replace('#', '?map#'));
     await tab.look({ width: 1_000, height: 900, scale: 1.5 });
     await tab.shows('#map-legend', /^allowed: \d+\s+× denied: 1$/);
     await tab.click('.map-chip.denied');

@@ -6,6 +6,7 @@ import type { Route } from '../../platform/api/route.ts';
 import { PROGRAM_ROOT } from '../../platform/base/program-root.ts';
 import type { Metric } from '../../platform/metrics/metric.ts';
 import type { Answer, Site } from '../../platform/metrics/server.ts';
+import type { PageKey } from './page-key.ts';
 import { mapFilterOf, searchOf, subjectOf } from './search.ts';
 import { PageState } from './state.ts';
 import type { View } from './view.ts';
@@ -47,9 +48,11 @@ const HEADERS = {
 
 export class Page implements Site {
   readonly #state: PageState;
+  readonly #key: PageKey;
 
   /** `routes` and `metrics` are those of all features of the daemon. */
-  constructor(routes: readonly Route[], metrics: readonly Metric[]) {
+  constructor(routes: readonly Route[], metrics: readonly Metric[], key: PageKey) {
+    this.#key = key;
     this.#state = new PageState(routes, metrics);
   }
 
@@ -66,9 +69,12 @@ export class Page implements Site {
     return { status: 200, type, body: JSON.stringify(await this.#view(request, query)), headers: HEADERS };
   }
 
-  #view(request: IncomingMessage, query: URLSearchParams): Promise<View> {
+  async #view(request: IncomingMessage, query: URLSearchParams): Promise<View> {
     const search = searchOf(query);
     if (!isFromInside(request)) return this.#state.outside(search);
+    if (!this.#key.admits(request.headers.authorization))
+      return { ...(await this.#state.outside(search)), wantsKey: true };
+
     const filter = mapFilterOf(query);
     return filter === undefined
       ? this.#state.inside(search, subjectOf(query))
@@ -85,8 +91,8 @@ function fileAnswer(name: string): Answer | undefined {
 }
 
 // Decides how much of the status page a client may see. The metrics address may be reachable from other
-// machines, but the full page is only for clients on this host, including those that connect through
-// `ssh -L`.
+// machines, but the full page is only for clients with the key on this host, including those that connect
+// through `ssh -L`. The key therefore never has to cross a network unencrypted.
 
 type Asked = Pick<IncomingMessage, 'headers'> & {
   readonly socket: Pick<IncomingMessage['socket'], 'localAddress' | 'remoteAddress'>;

@@ -32,7 +32,7 @@ import type {
   Traffic,
 } from './view.ts';
 
-/** Clients on other hosts have their own lists, because a search would otherwise reveal hidden fields. */
+/** The reduced page has its own lists, because a search would otherwise reveal hidden fields. */
 interface OutsideLists {
   readonly status: Status;
   readonly hosts: Searchable<OutsideHost>;

@@ -274,6 +274,8 @@ export interface InsideView extends Summary, Lists {
  * The view for clients on other hosts: the data that `/metrics` also exposes, and the states of the hosts.
  */
 export interface OutsideView extends Summary {
+  /** The client is on this host, so the right key would get it the full view. */
+  readonly wantsKey?: true;
   readonly hosts: Listed<OutsideHost>;
   readonly networks: Listed<OutsideNetwork>;
 }

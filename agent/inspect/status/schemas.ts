@@ -92,6 +92,7 @@ export const statusSchema = z.object({
   sealing: z.string().optional(),
   /** Other hosts by state; this one is not counted. */
   peers: z.object({ alive: count, suspect: count, dead: count, left: count }),
+  page: z.string().optional().describe('The link to the full status page, with its secret key'),
   advice: z.string().optional().describe('What to do while all members across a router are down'),
   /** Hosts that are down. */
   down: z.array(z.object({ name: z.string(), addr: z.string(), since: downSince })),

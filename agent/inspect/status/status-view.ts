@@ -31,6 +31,7 @@ export interface StatusParts {
   readonly identity: () => Pick<Status, 'identity' | 'revoked'>;
   readonly lostInterfaces: () => NonNullable<Status['lostInterfaces']>;
   readonly transientDrops: () => Record<string, number>;
+  readonly pageKey: { linkAt(address: { readonly host: string; readonly port: number }): string };
   readonly uptimeMs: () => number;
 }
 
@@ -80,6 +81,7 @@ export function statusOf(parts: StatusParts, peers: readonly Peer[]): Status {
     transientDrops: parts.transientDrops(),
     gossipEncryption: parts.gossipEncryption(),
     ...parts.identity(),
+    ...(config.metricsAddr !== undefined && { page: parts.pageKey.linkAt(config.metricsAddr) }),
     ...(lostInterfaces.length > 0 && { lostInterfaces }),
   };
 }

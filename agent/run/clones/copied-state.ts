@@ -54,7 +54,15 @@ export const SHARED_FILES = ['machine.json', 'identities.json', DOCKER_FILE];
  * Files that belong to one host only. The identity is moved last: while it is there, an interrupted start is
  * repeated.
  */
-export const HOST_FILES = ['ranges', 'endpoints.json', CONTAINERS_FILE, 'flows.json', 'epoch', 'identity'];
+export const HOST_FILES = [
+  'ranges',
+  'endpoints.json',
+  CONTAINERS_FILE,
+  'flows.json',
+  'page-key.json',
+  'epoch',
+  'identity',
+];
 /**
  * How long to wait for the original's reply; long enough for a busy host. Only used if the state directory's
  * origin is unclear.

@@ -1,6 +1,7 @@
 /**
  * Polls the daemon every two seconds while the page is visible, and shows the response. The query of the
- * page's URL selects the view and is sent to the daemon, so every view can be bookmarked.
+ * page's URL selects the view and is sent to the daemon, so every view can be bookmarked. The fragment has
+ * the key of the full page (page-key.ts).
  */
 import { showDetail } from './detail.js';
 import { byId, setText } from './element.js';
@@ -29,6 +30,8 @@ const lists = openLists((id) => {
 let timer;
 let questions = 0;
 let hasFollowedLink = false;
+/** The daemon asks only clients on its own host, so that the key does not cross a network. */
+let isKeyWanted = false;
 /** @type {string | undefined} */
 let version;
 
@@ -57,12 +60,31 @@ async function ask() {
  */
 async function answerTo(query) {
   try {
-    const answer = await fetch(`state.json?${query}`, { signal: AbortSignal.timeout(PATIENCE_MS) });
-    if (answer.ok) return await answer.json();
-    return new Error(answer.status === 503 ? 'it is starting' : `HTTP ${answer.status}`);
+    const key = isKeyWanted ? keyOfLink() : undefined;
+    const answer = await fetch(`state.json?${query}`, {
+      headers: key === undefined ? {} : { authorization: `Bearer ${key}` },
+      signal: AbortSignal.timeout(PATIENCE_MS),
+    });
+    if (!answer.ok) return new Error(answer.status === 503 ? 'it is starting' : `HTTP ${answer.status}`);
+
+    /** @type {View} */
+    const view = await answer.json();
+    isKeyWanted = 'wantsKey' in view || 'findings' in view;
+    return isKeyWanted && key === undefined && keyOfLink() !== undefined ? await answerTo(query) : view;
   } catch {
     return new Error('retrying');
   }
+}
+
+function keyOfLink() {
+  return /^#key=(\w+)$/.exec(location.hash)?.[1];
+}
+
+/** Gives the link of an event this page's key, so that it also works in a new tab. @param {Event} event */
+function linkOf({ target }) {
+  const link = target instanceof Element ? target.closest('a') : null;
+  if (link?.origin === location.origin) link.hash = location.hash;
+  return link;
 }
 
 /** @param {View} view */
@@ -87,7 +109,7 @@ function show(view) {
   byId(heading).focus({ preventScroll: true });
 }
 
-/** Marks the current view in the header. Clients on other hosts have only the overview. @param {View} view */
+/** Marks the current view in the header. The reduced page has only the overview. @param {View} view */
 function showViews(view) {
   byId('views').hidden = !('findings' in view);
   byId('to-map').ariaCurrent = 'map' in view ? 'page' : null;
@@ -120,13 +142,14 @@ find.addEventListener('input', () => {
 });
 // Links do not load the page again, so that the charts keep their history.
 document.addEventListener('click', (event) => {
-  const link = event.target instanceof Element ? event.target.closest('a') : null;
+  const link = linkOf(event);
   if (link === null || event.ctrlKey || event.metaKey || event.shiftKey || event.altKey) return;
   event.preventDefault();
   if (link.href !== location.href) history.pushState(null, '', link.href);
   hasFollowedLink = true;
   navigate();
 });
+for (const type of ['auxclick', 'contextmenu', 'pointerdown']) document.addEventListener(type, linkOf);
 addEventListener('popstate', navigate);
 document.addEventListener('keydown', (event) => {
   if (event.key === '/' && document.activeElement !== find) {

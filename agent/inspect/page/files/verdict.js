@@ -3,7 +3,7 @@ import { byId, element, setText } from './element.js';
 import { count, counted } from './format.js';
 
 /**
- * @import { InsideView, ShownFinding, View } from '../view.ts'
+ * @import { InsideView, OutsideView, ShownFinding, View } from '../view.ts'
  */
 
 const WORDS = { error: 'error', warn: 'warning', info: 'note' };
@@ -22,8 +22,15 @@ export function showVerdict(view) {
     note,
     'findings' in view
       ? 'This covers the daemon and its paths to other hosts. "overlayd doctor" also checks Docker. Other hosts report their own problems.'
-      : `Containers, addresses, flows and findings are shown on ${view.node} itself, or through: ssh -L 9472:${location.host} ${location.hostname}`,
+      : `Containers, addresses, flows and findings are on the full page. ${wayToFullPage(view)}`,
   );
+}
+
+/** @param {OutsideView} view */
+function wayToFullPage({ node, wantsKey }) {
+  const link = `Run "overlayd status" on ${node}, and open the link that it prints.`;
+  if (wantsKey) return location.hash === '' ? link : `The key in this page's link is wrong. ${link}`;
+  return `${link} From another machine, first forward the port: ssh -L 9472:${location.host} ${location.hostname}. Then open the link at 127.0.0.1:9472.`;
 }
 
 /**

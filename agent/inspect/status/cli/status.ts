@@ -191,6 +191,7 @@ function renderStatus(context: CliContext, status: Status, options: ClientOption
     ...blockedLines(status).map((line) => colour('red', line)),
     `frames     from TAP ${fromTap}, to TAP ${toTap}, from tunnel ${fromTunnel}, to tunnel ${toTunnel}`,
     ...dropLines(status),
+    ...(status.page === undefined ? [] : [`page       ${printable(status.page)}`]),
   ].join('\n');
   const width = options.output === 'wide' ? undefined : context.width;
   const networks = renderTable(status.networks, NETWORK_COLUMNS, options, width);

@@ -1,11 +1,14 @@
 /** The page over HTTP, with the real API and metrics of a daemon that is not there. */
 import { execFileSync } from 'node:child_process';
+import { statSync, writeFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import tap from 'tap';
 import type { Test } from 'tap';
 import { request } from 'undici';
 import { Metrics } from '../../../../agent/platform/metrics/registry.ts';
 import { startMetrics } from '../../../../agent/platform/metrics/server.ts';
+import { writerOf } from '../../../../agent/platform/store/state-writer.ts';
+import { PageKey } from '../../../../agent/inspect/page/page-key.ts';
 import { Page } from '../../../../agent/inspect/page/page.ts';
 import type { InsideView, OutsideView } from '../../../../agent/inspect/page/view.ts';
 import { fakeView, routesOf, silentLog } from '../../platform/api/fake-view.ts';
@@ -14,6 +17,7 @@ import { SOURCES, metricsOf } from '../../platform/metrics/fake-sources.ts';
 import { fakeFlows, flowOf } from './fake-flows.ts';
 
 const ROOT = fileURLToPath(new URL('../../../../../', import.meta.url));
+const KEY = 'ab'.repeat(16);
 const metrics = new Metrics();
 const health = { heartbeatAgeMs: () => 0, notReady: () => undefined };
 
@@ -21,11 +25,13 @@ async function start(t: Test, view: FakeView, flows = fakeFlows([])) {
   const page = new Page(
     routesOf(view, flows),
     metricsOf(() => SOURCES),
+    new PageKey(KEY),
   );
   const options = { metrics, health: () => health, site: () => page, log: silentLog };
   const server = await startMetrics({ host: '127.0.0.1', port: 0 }, options);
   t.teardown(() => server.close());
-  return async (path: string, headers: Record<string, string> = {}) => {
+  return async (path: string, more: Record<string, string | undefined> = {}) => {
+    const headers = { authorization: `Bearer ${KEY}`, ...more };
     const answer = await request(`http://127.0.0.1:${server.port}${path}`, { headers });
     return { status: answer.statusCode, headers: answer.headers, text: await answer.body.text() };
   };
@@ -122,6 +128,37 @@ void tap.test('a name that leads here by DNS, and other sites', async (t) => {
   const other = await get('/state.json', { 'sec-fetch-site': 'cross-site' });
   t.match(other, { status: 403, text: '{}' });
   t.equal(other.headers['access-control-allow-origin'], undefined);
+});
+
+void tap.test('a client on the host gets the reduced page unless it has the key', async (t) => {
+  const get = await start(t, fakeView(), fakeFlows([flowOf('billing', 'db', '5432')]));
+  const queries = ['', '?map', '?container=web&host=host-b', '?find=192.0.2', `?key=${KEY}`];
+  for (const authorization of [undefined, '', 'Bearer', KEY, `Bearer ${KEY}0`, `Bearer ${KEY.slice(1)}c`])
+    for (const query of queries) {
+      const { text } = await get(`/state.json${query}`, { authorization });
+      t.match(JSON.parse(text), { wantsKey: true });
+      t.notMatch(text, /\d\.\d+\.\d+\.\d|02:42|shop-web|billing|"findings"/);
+    }
+});
+
+void tap.test('the key is stored for its owner only, and a damaged one is replaced', async (t) => {
+  const stateDir = t.testdir();
+  const file = `${stateDir}/page-key.json`;
+  const linkAt = async (host: string): Promise<string> => {
+    const link = PageKey.open(stateDir, silentLog).linkAt({ host, port: 9472 });
+    await writerOf(stateDir).drained();
+    return link;
+  };
+  const link = await linkAt('0.0.0.0');
+  t.match(link, /^http:\/\/127\.0\.0\.1:9472\/#key=[0-9a-f]{32}$/);
+  t.equal(statSync(file).mode & 0o777, 0o600);
+  t.equal(await linkAt('::1'), link.replace('127.0.0.1', '[::1]'));
+
+  writeFileSync(file, '{"key":""}');
+  const replaced = await linkAt('0.0.0.0');
+  t.match(replaced, /#key=[0-9a-f]{32}$/);
+  t.not(replaced, link);
+  t.equal(await linkAt('0.0.0.0'), replaced);
 });
 
 void tap.test('only clients on the host get flows', async (t) => {
