@@ -192,7 +192,9 @@ async function removedNodeStaysOut(t: Test): Promise<void> {
   await until('the Node knows who has removed it', WAIT_MS, () =>
     /does not join again by itself.*leave --forget/.test(removed.log()),
   );
-  t.match((await removed.client('status')).stdout, /an operator has removed it/);
+  await until('the status says why the Node is not ready', WAIT_MS, async () =>
+    (await removed.client('status')).stdout.includes('an operator has removed it'),
+  );
   t.equal((await removed.status()).identity, identity);
   t.match(await removed.client('leave', '--forget'), { status: 0 });
   await removed.ready(1);
