@@ -2,8 +2,8 @@
  * Puts the image IMAGE on each Node that runs overlayd, and fails if a Node cannot get or run it. The Job of
  * templates/pull-image.yaml runs this before an upgrade.
  *
- * The script adds an ephemeral container with that image to each of overlayd's pods. Unlike a second pod, such
- * a container needs no room on the Node. The script may run in the image of the previous release, so it
+ * The script adds an ephemeral container with that image to each of overlayd's pods. Unlike a second pod,
+ * such a container needs no room on the Node. The script may run in the image of the previous release, so it
  * imports only Node.js.
  */
 import { once } from 'node:events';
@@ -15,10 +15,12 @@ import { setTimeout as sleep } from 'node:timers/promises';
 /**
  * @typedef {{ reason?: string, message?: string, exitCode?: number }} State
  * @typedef {{ name: string, state: { waiting?: State, terminated?: State } }} ContainerStatus
+ * @typedef {{ name: string, image: string }} Container
+ * @typedef {{ type: string, status: string }} Condition
  * @typedef {object} Pod
  * @property {{ name: string, deletionTimestamp?: string }} metadata
- * @property {{ nodeName: string, containers: { image: string }[], ephemeralContainers?: { name: string }[] }} spec
- * @property {{ conditions?: { type: string, status: string }[], ephemeralContainerStatuses?: ContainerStatus[] }} status
+ * @property {{ nodeName: string, containers: Container[], ephemeralContainers?: Container[] }} spec
+ * @property {{ conditions?: Condition[], ephemeralContainerStatuses?: ContainerStatus[] }} status
  */
 
 const { IMAGE, PULL_POLICY, KUBERNETES_SERVICE_HOST, KUBERNETES_SERVICE_PORT } = process.env;

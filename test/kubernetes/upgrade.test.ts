@@ -52,6 +52,8 @@ rootTest("the upgrade from the previous release's chart", problem, async (t) => 
       message: new RegExp(`Node ${second.name}: ErrImageNeverPull.*Import the image on each Node`, 's'),
     });
     t.strictSame(namesOf(await daemonPods(cluster)), old);
+    t.notMatch(await cluster.kubectl('-n', 'kube-system', 'get', 'roles,serviceaccounts'), 'pull');
+    t.match(await cluster.kubectl('-n', 'kube-system', 'logs', 'job/overlayd-pull'), 'ErrImageNeverPull');
     t.match(await cluster.kubectl('-n', 'kube-system', 'rollout', 'status', 'ds/overlayd'), 'successfully');
   });
 

@@ -1,4 +1,4 @@
-/** The steps of the gating cluster without encryption, so that the fast path carries traffic between Nodes. */
+/** The steps of the gating cluster without encryption, where the fast path also connects the Nodes. */
 import { kubernetesTest } from '../kubernetes/cluster.ts';
 import { checkPodNetwork } from '../kubernetes/scenario.ts';
 

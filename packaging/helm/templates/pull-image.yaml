@@ -46,6 +46,9 @@ metadata:
   annotations: {{ merge (dict "helm.sh/hook-weight" "1" "helm.sh/hook-output-log-policy" "hook-failed") $hook | toJson }}
 spec:
   backoffLimit: 0
+  # Helm leaves a Job that has failed or timed out, so that its log can be read.
+  activeDeadlineSeconds: 3600
+  ttlSecondsAfterFinished: 86400
   template:
     # The pod has neither requests nor a priority, so it fits on a busy node, and evicts no pod.
     spec:
