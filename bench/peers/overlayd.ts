@@ -198,13 +198,14 @@ function startDaemon(
   if (kubernetes === undefined) return bed.start(side, argv);
   const { host, port, accountDir } = kubernetes;
   const variables = [
+    'OVERLAYD_ENCRYPTED=false',
     `TMPDIR=${bed.scratch()}`,
     `KUBERNETES_SERVICE_HOST=${host}`,
     `KUBERNETES_SERVICE_PORT=${port}`,
   ];
   // The hosts share this machine's files, so the daemons must not install the CNI plugin.
   const flags = ['--kubernetes', '--kubernetes-account', accountDir, '--cni-install', 'off'];
-  return bed.start(side, ['env', ...variables, ...argv, ...flags, '--unencrypted']);
+  return bed.start(side, ['env', ...variables, ...argv, ...flags]);
 }
 
 /** A client verb against the daemon of a host; resolves with its stdout. */

@@ -32,6 +32,8 @@ export class KubernetesNodes {
   readonly firstHosts: readonly Host[];
   /** A command that runs each daemon of a Node. */
   wrapper: readonly string[] = [];
+  /** The manifest's variable OVERLAYD_ENCRYPTED, for the daemons that start from now on. */
+  encrypted: boolean | undefined;
   readonly #control: Host;
   readonly #daemons: Daemon[];
   #pods = 0;
@@ -78,6 +80,7 @@ export class KubernetesNodes {
     const wrapper = [
       ...this.wrapper,
       'env',
+      `OVERLAYD_ENCRYPTED=${this.encrypted ?? ''}`,
       `TMPDIR=${host.scratch}`,
       `KUBERNETES_SERVICE_HOST=${ip}`,
       `KUBERNETES_SERVICE_PORT=${API_PORT}`,

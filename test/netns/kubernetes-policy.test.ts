@@ -60,9 +60,9 @@ class Cluster {
   readonly #args: readonly string[];
   #pods = 0;
 
-  constructor(nodes: KubernetesNodes, flags: readonly string[]) {
+  constructor(nodes: KubernetesNodes, fastPath: string) {
     this.nodes = nodes;
-    this.#args = ['--pod-subnet', SUBNET, ...flags];
+    this.#args = ['--pod-subnet', SUBNET, '--fast-path', fastPath];
   }
 
   async start(index: number, host: Host): Promise<void> {
@@ -263,10 +263,11 @@ async function checkContainer(t: Test, cluster: Cluster, web: Pod, api: Pod, too
   }
 }
 
-async function check(t: Test, flags: readonly string[]): Promise<void> {
+async function check(t: Test, fastPath: string, isEncrypted: boolean): Promise<void> {
   const nodes = await KubernetesNodes.open(t);
   const { server } = nodes;
-  const cluster = new Cluster(nodes, flags);
+  if (!isEncrypted) nodes.encrypted = false;
+  const cluster = new Cluster(nodes, fastPath);
   for (const [name, labels] of Object.entries(WORLD.namespaces))
     server.put('namespaces', { metadata: { name, labels } });
   for (const policy of WORLD.policies) server.put('networkpolicies', policy);
@@ -349,7 +350,16 @@ async function check(t: Test, flags: readonly string[]): Promise<void> {
 
 // The fast path carries traffic between Nodes only without encryption. The gate runs the default in
 // test/kubernetes.
-for (const flags of withSoak(['--fast-path=on --unencrypted'], ['--fast-path=on', '--fast-path=off']))
-  netnsTest(`NetworkPolicy is enforced, with ${flags}`, FAST_PATH_PROGRAMS, (t) =>
-    check(t, flags.split(' ')),
+const VARIANTS = withSoak(
+  [['on', false]],
+  [
+    ['on', true],
+    ['off', true],
+  ],
+);
+for (const [fastPath, isEncrypted] of VARIANTS)
+  netnsTest(
+    `NetworkPolicy is enforced, with the fast path ${fastPath} and encrypted=${isEncrypted}`,
+    FAST_PATH_PROGRAMS,
+    (t) => check(t, fastPath, isEncrypted),
   );

@@ -262,20 +262,22 @@ async function joinsExistingCluster(t: Test): Promise<void> {
 
 async function keepsOrEncrypts(t: Test): Promise<void> {
   const nodes = await KubernetesNodes.open(t);
-  let daemons = [nodes.addNode(), nodes.addNode()].map((host) => nodes.start(host, '--unencrypted'));
+  nodes.encrypted = false;
+  let daemons = [nodes.addNode(), nodes.addNode()].map((host) => nodes.start(host));
   const [near, far] = await Promise.all(daemons.map((daemon) => nodes.addPod(daemon)));
-  const rollOut = async (...flags: string[]): Promise<void> => {
+  const rollOut = async (encrypted: boolean | undefined): Promise<void> => {
+    nodes.encrypted = encrypted;
     await Promise.all(daemons.map((daemon) => daemon.stop()));
-    daemons = daemons.map(({ host }) => nodes.start(host, ...flags));
+    daemons = daemons.map(({ host }) => nodes.start(host));
     await Promise.all(daemons.map((daemon) => daemon.ready(1)));
     await reaches(near!.namespace, far!.ip);
   };
 
-  await rollOut();
+  await rollOut(undefined);
   for (const daemon of daemons)
     t.match(await daemon.status(), { networks: [{ encrypted: false }], kubernetes: { problem: undefined } });
 
-  await rollOut('--encrypted');
+  await rollOut(true);
   for (const daemon of daemons)
     await until(
       `${daemon.host.name} encrypts`,

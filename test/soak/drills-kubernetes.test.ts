@@ -39,7 +39,8 @@ netnsTest('the pod network', ['ping', 'sysctl', 'iptables'], async (t) => {
   );
 
   await t.test('the manifest turns encryption off', async (t) => {
-    await rollOut('--pod-subnet', '10.200.0.0/16', '--unencrypted');
+    nodes.encrypted = false;
+    await rollOut('--pod-subnet', '10.200.0.0/16');
     await runDrill(t, {
       at,
       check: 'kubernetes',
@@ -50,6 +51,7 @@ netnsTest('the pod network', ['ping', 'sysctl', 'iptables'], async (t) => {
   });
 
   await t.test('the manifest sets another subnet, and no longer mentions encryption', async (t) => {
+    nodes.encrypted = undefined;
     await rollOut('--pod-subnet', '10.200.0.0/15');
     await runDrill(t, {
       at,
