@@ -212,7 +212,8 @@ check_open_cluster() {
   else
     return 0
   fi
-  refuse "$cause" 'The new version allows that only with the setting "open". Close the cluster while all its hosts run:' \
+  refuse "$cause" \
+    'The new version allows that only with the setting "open". Close the cluster while all its hosts run:' \
     '  overlayd init --adopt' \
     "Or keep it open with this line in $config on every host, also if you upgrade all hosts together:" \
     '  open: true'

@@ -1,7 +1,7 @@
 /**
- * Checks the settings that decide who can join this host. A host without a membership or a keyring runs alone,
- * and only the setting `open` lets any machine join. A host that expects other hosts must not run alone,
- * because it would look healthy while its containers are cut off.
+ * Checks the settings that decide who can join this host. A host without a membership or a keyring runs
+ * alone, and only the setting `open` lets any machine join. A host that expects other hosts must not run
+ * alone, because it would look healthy while its containers are cut off.
  */
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';

@@ -28,7 +28,11 @@ void tap.test('an unknown key in the file: file, line and the nearest known key'
 
 void tap.test('what cannot be kept is refused before anything is touched', async (t) => {
   const cases: [string[], number, RegExp][] = [
-    [['--network', 'name=a,vni=1,encrypted', '--advertise-addr', '127.0.0.1'], 2, /OVL_KEYRING_MISSING/],
+    [
+      ['--open', '--network', 'name=a,vni=1,encrypted', '--advertise-addr', '127.0.0.1'],
+      2,
+      /OVL_KEYRING_MISSING/,
+    ],
     [
       ['--gossip-encryption', 'required', '--advertise-addr', '127.0.0.1'],
       2,

@@ -101,7 +101,11 @@ void tap.test('networks fit together', async (t) => {
     ],
   };
   for (const [message, networks] of Object.entries(refused)) {
-    await t.rejects(load({ networks }), { code: 'OVL_CONFIG_INVALID', message: `--network: ${message}` });
+    t.match(await load({ networks }), { isOpen: false }, 'a host that runs alone gets its keys later');
+    await t.rejects(load({ networks, open: true }), {
+      code: 'OVL_CONFIG_INVALID',
+      message: `--network: ${message}`,
+    });
   }
   const good = await load({
     networks: ['name=a,vni=16777215,subnet=fd00::/64,gateway=fd00::1', 'name=b,vni=1'],
