@@ -25,7 +25,7 @@ function argsOf(host: Host): string[] {
   const keyring = join(host.scratch, 'keyring');
   writeFileSync(keyring, `${KEY}\n`, { mode: 0o600 });
   const overlay = 'name=overlay,vni=4096,subnet=10.42.0.0/16,tap=tap0,encrypted';
-  const plain = 'name=plain,vni=4097,subnet=10.43.0.0/16,tap=tap1';
+  const plain = 'name=plain,vni=4097,subnet=10.43.0.0/16,tap=tap1,encrypted=false';
   return ['--keyring', keyring, '--network', overlay, '--network', plain];
 }
 

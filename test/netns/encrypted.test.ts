@@ -233,7 +233,7 @@ netnsTest('a running host that is declared dead keeps its session', ['ping', 'ip
 netnsTest('one host encrypted, the other not: an error on both, and no traffic', ['ping'], async (t) => {
   const argsOf = (host: Host): string[] => {
     const args = encryptedArgs(host);
-    return host.number === 1 ? args : [...args.slice(0, 2), '--network', SPEC];
+    return host.number === 1 ? args : [...args.slice(0, 2), '--network', `${SPEC},encrypted=false`];
   };
   const { testbed, daemons } = await startCluster(t, { hosts: 2, argsOf });
   const containers = testbed.hosts.map((host) => host.addContainer());

@@ -108,7 +108,7 @@ netnsTest(
   async (t) => {
     const key = randomBytes(32).toString('base64');
     const networks = [
-      `name=overlay,vni=${PLAIN_VNI},subnet=10.42.0.0/16,tap=tap0`,
+      `name=overlay,vni=${PLAIN_VNI},subnet=10.42.0.0/16,tap=tap0,encrypted=false`,
       `name=secret,vni=${SECRET_VNI},subnet=10.43.0.0/16,tap=tap1,encrypted`,
     ];
     const { hosts, daemons, containers } = await startPair(t, async (host) => {

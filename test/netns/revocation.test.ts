@@ -20,7 +20,7 @@ import { soakOk } from '../soak.ts';
 tap.setTimeout(600_000);
 
 const KEY = randomBytes(32).toString('base64');
-const CLEAR = 'name=overlay,vni=4096,subnet=10.42.0.0/16,tap=tap0';
+const CLEAR = 'name=overlay,vni=4096,subnet=10.42.0.0/16,tap=tap0,encrypted=false';
 const ENCRYPTED = 'name=blue,vni=100,subnet=10.43.0.0/16,tap=tap1,encrypted';
 const OBEY_MS = 5_000;
 

@@ -31,6 +31,7 @@ import type { HostIdentity } from '../../cluster/identity/identity-file.ts';
 import { askHosts } from '../../cluster/gossip/ask-hosts.ts';
 import { ClusterFile } from '../../platform/store/cluster-file.ts';
 import { ASIDE_PREFIX } from '../../platform/store/copied-states.ts';
+import { ENCRYPTION_FILE } from '../../platform/store/encryption-file.ts';
 import { KnownPeers } from '../../platform/store/known-peers.ts';
 import { isRunning, membersAt } from '../../cluster/gossip/member-query.ts';
 import type { LiveMember, QueryOptions } from '../../cluster/gossip/member-query.ts';
@@ -49,7 +50,7 @@ export interface IdentityParts {
 }
 
 /** Files that a clone keeps and changes. They are copied, so that `overlayd claim-state` can undo that. */
-export const SHARED_FILES = ['machine.json', 'identities.json', DOCKER_FILE];
+export const SHARED_FILES = ['machine.json', 'identities.json', ENCRYPTION_FILE.name, DOCKER_FILE];
 /**
  * Files that belong to one host only. The identity is moved last: while it is there, an interrupted start is
  * repeated.
