@@ -78,7 +78,7 @@ netnsTest('a peer without a session, and why: another key, another definition', 
     const keyring = join(host.scratch, 'keyring');
     writeFileSync(keyring, `${KEY}\n`, { mode: 0o600 });
     const spec = 'name=overlay,vni=4096,subnet=10.42.0.0/16';
-    return ['--keyring', keyring, '--network', host.number === 1 ? `${spec},encrypted` : spec];
+    return ['--keyring', keyring, '--network', `${spec},encrypted=${host.number === 1}`];
   };
   const { daemons } = await startCluster(t, { hosts: 2, argsOf });
   for (const daemon of daemons as [Daemon, Daemon])

@@ -114,8 +114,10 @@ netnsTest('SIGHUP: what may change is taken over, a refused reload changes nothi
   const [key, second] = [newKey(), newKey()];
   writeFileSync(keyring, `${key}\n`, { mode: 0o600 });
   const config = join(host.scratch, 'overlayd.yaml');
+  // A static peer needs an unencrypted network.
+  const network = 'name=overlay,vni=4096,subnet=10.42.0.0/16,tap=tap0,encrypted=false';
   const write = (more: Record<string, unknown>): void => {
-    const base = { keyring, networks: ['name=overlay,vni=4096,subnet=10.42.0.0/16,tap=tap0'] };
+    const base = { keyring, networks: [network] };
     writeFileSync(config, JSON.stringify({ ...base, ...more }));
   };
   write({ 'log-format': 'json' });
@@ -136,7 +138,7 @@ netnsTest('SIGHUP: what may change is taken over, a refused reload changes nothi
   t.ok(await metricsAt(9472));
 
   // Everything that may change, at once. The other host is found by its new seed.
-  const peer = other.startDaemon({ join: [], args: ['--keyring', keyring] });
+  const peer = other.startDaemon({ join: [], args: ['--keyring', keyring, '--network', network] });
   daemons.push(peer);
   await until(
     'the other is up',

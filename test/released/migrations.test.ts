@@ -13,6 +13,7 @@ import { RELEASES, samplePath } from './samples.ts';
 
 /** Their content is in the journal afterwards. */
 const CONVERTED = /^(endpoints(\/|$)|namespaces\.json$)/;
+const ADDED = ['configured-encryption.json', 'format', 'own-epoch'];
 
 const namesIn = (directory: string): string[] =>
   readdirSync(directory, { recursive: true, encoding: 'utf8' });
@@ -35,7 +36,7 @@ for (const release of RELEASES)
         sub.strictSame(lines, []);
         sub.strictSame(
           namesIn(stateDir).sort(),
-          [...namesBefore.filter((name) => !CONVERTED.test(name)), 'format', 'own-epoch'].sort(),
+          [...namesBefore.filter((name) => !CONVERTED.test(name)), ...ADDED].sort(),
         );
         sub.strictSame(keys().slice(0, keysBefore.length), keysBefore);
         sub.strictSame(await diskCalls(() => migrateState(stateDir, log)), [], 'no migration runs again');

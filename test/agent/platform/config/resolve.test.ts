@@ -149,7 +149,11 @@ void tap.test('what is to be sealed and cannot be is refused, never run in clear
   const networks = ['name=a,vni=1,encrypted=false', 'name=b,vni=2,encrypted'];
   const keyring = '/etc/overlayd/keyring';
   const refused = { message: /network "b" is marked encrypted/, exitCode: 2 };
-  await t.rejects(load({ networks }), { ...refused, code: 'OVL_KEYRING_MISSING', hint: /did not start/ });
+  await t.rejects(load({ networks, open: 'true' }), {
+    ...refused,
+    code: 'OVL_KEYRING_MISSING',
+    hint: /did not start/,
+  });
   t.match(await load({ networks, keyring, workers: '2' }), { workers: 2 });
   const peer = { networks, keyring, 'static-peers': ['192.0.2.9,network=b'] };
   await t.rejects(load(peer), { ...refused, code: 'OVL_STATIC_PEER_SEALED', hint: /encrypted=false/ });
