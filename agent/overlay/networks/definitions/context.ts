@@ -2,14 +2,13 @@
 import type { NetworkKeeper } from '../../../../proto/networks/keeper.ts';
 import type { SavedNetworks } from '../../../../proto/networks/registry.ts';
 import type { NetworkResolution, ResolvedNetwork } from '../../../../proto/networks/resolve.ts';
-import type { StateNode } from '../../../../proto/state/interface.ts';
+import type { NamedVni, StateNode } from '../../../../proto/state/interface.ts';
 import type { GoneNetwork } from '../../../../proto/state/values/network-gone.ts';
 import type { Log } from '../../../platform/base/log.ts';
 import type { StateFile } from '../../../platform/store/state-file.ts';
 import type { ClusterHosts } from '../cluster-hosts.ts';
 import type { ProtectionFile } from '../protections/protection-file.ts';
 import type { NetworkDefinition } from '../interface.ts';
-import type { ConfiguredEncryption } from '../local/configured-encryption.ts';
 import type { SpecLimits } from '../network-spec.ts';
 import type { OwnRole } from '../own-role.ts';
 import type { OwnSubnets } from '../subnets/own-subnets.ts';
@@ -26,7 +25,11 @@ export interface DefinitionsOptions {
   readonly ownSubnets?: Pick<OwnSubnets, 'add'>;
   /** Whether a new network is encrypted if its request does not say. Throws OverlaydError. */
   readonly isEncryptedByDefault?: () => boolean;
-  readonly configuredEncryption?: Pick<ConfiguredEncryption, 'isUpdated' | 'encrypt'>;
+  /** See local/configured-encryption.ts. */
+  readonly configuredEncryption?: {
+    isUpdated(network: NamedVni): boolean;
+    encrypt(network: NamedVni): void;
+  };
   /** Whether this host opens mesh ports. */
   readonly isIngress?: boolean;
   readonly storedUses?: Pick<StoredUses, 'absent' | 'note' | 'unknownHosts' | 'beginAt'>;

@@ -15,8 +15,8 @@ import {
 import type { EncryptionDefault, EncryptionRule } from '../../../../proto/networks/configured-encryption.ts';
 import { NETWORKS_MAX } from '../../../../proto/networks/registry.ts';
 import { configuredId } from '../../../../proto/networks/resolve.ts';
+import type { NamedVni } from '../../../../proto/state/interface.ts';
 import type { State } from '../../../../proto/state/replica/state.ts';
-import type { NetworkValue } from '../../../../proto/state/values/network.ts';
 import { isOlderRelease } from '../../../../proto/versions.ts';
 import type { ClusterFeature } from '../../../cluster/enrolment/feature.ts';
 import { NOT_READY } from '../../../cluster/gossip/readiness.ts';
@@ -50,8 +50,6 @@ export interface ConfiguredEncryptionOptions {
 export const LOCAL_OBSTACLES = ['opt-out', 'static-peer', 'mtu'] as const;
 export type LocalObstacle = (typeof LOCAL_OBSTACLES)[number];
 
-type Named = Pick<NetworkValue, 'name' | 'vni'>;
-
 /** New hosts of an existing keyring cluster may meet each other before they meet an older host. */
 const NEW_CLUSTER_MS = 10_000;
 
@@ -84,12 +82,12 @@ export class ConfiguredEncryption {
     return this.#isFailing || this.#rule.default === 'tentative';
   }
 
-  isUpdated(network: Named): boolean {
+  isUpdated(network: NamedVni): boolean {
     return this.#rule.updated.length > 0 && this.#rule.updated.includes(configuredId(network));
   }
 
   /** Encrypts the network on all hosts. Throws OverlaydError, and then nothing has changed. */
-  encrypt(network: Named): void {
+  encrypt(network: NamedVni): void {
     if (this.isUpdated(network)) return;
     if (this.#rule.default === undefined) {
       const message = 'this host cannot encrypt networks until it is admitted to a cluster';
@@ -102,7 +100,7 @@ export class ConfiguredEncryption {
     this.#change({ ...this.#rule, updated: [...this.#rule.updated, configuredId(network)] });
   }
 
-  obstacleTo({ name, vni }: Named): LocalObstacle | undefined {
+  obstacleTo({ name, vni }: NamedVni): LocalObstacle | undefined {
     const config = this.#options.running.now;
     const network = config.networks.find((each) => each.name === name && each.vni === vni);
     if (network === undefined || network.encrypted) return undefined;
