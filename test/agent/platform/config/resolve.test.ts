@@ -101,8 +101,7 @@ void tap.test('networks fit together', async (t) => {
     ],
   };
   for (const [message, networks] of Object.entries(refused)) {
-    t.match(await load({ networks }), { isOpen: false }, 'a host that runs alone gets its keys later');
-    await t.rejects(load({ networks, open: true }), {
+    await t.rejects(load({ networks }), {
       code: 'OVL_CONFIG_INVALID',
       message: `--network: ${message}`,
     });
@@ -149,6 +148,7 @@ void tap.test('what is to be sealed and cannot be is refused, never run in clear
   const networks = ['name=a,vni=1,encrypted=false', 'name=b,vni=2,encrypted'];
   const keyring = '/etc/overlayd/keyring';
   const refused = { message: /network "b" is marked encrypted/, exitCode: 2 };
+  t.match(await load({ networks }), { isOpen: false }, 'a host that runs alone gets its keys later');
   await t.rejects(load({ networks, open: 'true' }), {
     ...refused,
     code: 'OVL_KEYRING_MISSING',
