@@ -3,6 +3,7 @@ import { InvalidArgumentError } from 'commander';
 import type { Command } from 'commander';
 import { verb } from '../platform/cli/client-command.ts';
 import type { CliContext } from '../platform/cli/context.ts';
+import { unencryptedOption } from '../platform/cli/unencrypted.ts';
 
 export function demoCommand(context: CliContext): Command {
   return verb(
@@ -11,7 +12,8 @@ export function demoCommand(context: CliContext): Command {
     ['overlayd demo', 'overlayd demo --hosts 5', 'overlayd demo --services'],
   )
     .option('--hosts <N>', 'number of hosts', parseCount, 3)
-    .option('--encrypted', 'show the names, the service and the crash on the encrypted network', false)
+    .option('--encrypted', 'show the names, the service and the crash on the encrypted network', true)
+    .addOption(unencryptedOption('show them on the unencrypted one'))
     .option('--services', 'demonstrate a mesh port, while containers and hosts fail', false)
     .action(async (options: { hosts: number; encrypted: boolean; services: boolean }) => {
       const { runDemo } = await import('./demo.ts');

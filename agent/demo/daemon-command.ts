@@ -8,14 +8,17 @@ interface Underlay {
   readonly ipv6: string;
 }
 
+/** `closed` is what `overlayd init` creates, and `unencrypted` what `init --unencrypted` does. */
+export type ClusterKind = 'closed' | 'unencrypted' | 'open';
+
 interface DaemonHost extends Underlay {
   readonly name: string;
   readonly scratch: string;
-  readonly testbed: { readonly hosts: readonly Underlay[] };
+  readonly testbed: { readonly hosts: readonly Underlay[]; readonly cluster: ClusterKind };
 }
 
 export interface DaemonOptions {
-  /** Hosts to join; default: the first host of the test bed, unless this is it. */
+  /** Hosts to join; by default the first host of the test bed. Without any, the host runs alone. */
   readonly join?: readonly Underlay[];
   /** Further arguments of `overlayd run`. */
   readonly args?: readonly string[];
@@ -25,9 +28,9 @@ export interface DaemonOptions {
   readonly advertise?: 'by itself';
   /** Where the metrics are is said elsewhere, not by a flag. */
   readonly metrics?: 'of the file';
-  /** false: do not pass `--open`, without which a daemon that has no keyring runs alone. */
+  /** false: the caller forms the cluster, so the daemon gets neither `--open` nor a token. */
   readonly open?: false;
-  /** The main.js of another build, such as a release. It does not get `--open`, which it may not know. */
+  /** The main.js of another build, such as a release. */
   readonly program?: string | undefined;
   /** Words before the node command, such as setpriv to take a capability away. */
   readonly wrapper?: readonly string[];
@@ -35,11 +38,17 @@ export interface DaemonOptions {
 
 export const MAIN = fileURLToPath(new URL('build/agent/main.js', PROGRAM_ROOT));
 
+/** Whether the test bed admits the daemon to a closed cluster (enrolment.ts). A keyring needs no token. */
+export function needsEnrolment({ testbed }: DaemonHost, { open, args = [] }: DaemonOptions): boolean {
+  return testbed.cluster !== 'open' && open !== false && !args.includes('--keyring');
+}
+
 /** The argv of a daemon in `host`. */
 export function daemonCommand(host: DaemonHost, socket: string, options: DaemonOptions): string[] {
   const address = (other: Underlay): string => (options.underlay === 'ipv6' ? other.ipv6 : other.ipv4);
   const first = host.testbed.hosts[0];
-  const seeds = options.join ?? (first === undefined || first === host ? [] : [first]);
+  const others = options.join ?? (first === undefined || first === host ? [] : [first]);
+  const seeds = needsEnrolment(host, options) ? [] : others;
   return [
     ...(options.wrapper ?? []),
     process.execPath,
@@ -58,7 +67,7 @@ export function daemonCommand(host: DaemonHost, socket: string, options: DaemonO
     'none',
     '--docker-plugin',
     'none',
-    ...(options.open === false || options.program !== undefined ? [] : ['--open']),
+    ...(host.testbed.cluster === 'open' && options.open !== false ? ['--open'] : []),
     ...seeds.flatMap((seed) => ['--join', address(seed)]),
     ...(options.args ?? []),
   ];

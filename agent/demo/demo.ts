@@ -44,7 +44,7 @@ export async function runDemo(options: DemoOptions): Promise<number> {
 /** The demo needs a new process, because one with threads cannot enter a user namespace. */
 async function runInUserNamespace(wrapper: readonly string[], options: DemoOptions): Promise<number> {
   const demo = [process.execPath, MAIN, 'demo', '--hosts', `${options.hosts}`];
-  if (options.encrypted) demo.push('--encrypted');
+  if (!options.encrypted) demo.push('--unencrypted');
   if (options.services) demo.push('--services');
 
   // The namespace has a private /run, so files there disappear even after kill -9.

@@ -14,17 +14,16 @@ import { ApiClient } from '../platform/api/client.ts';
 import { OverlaydError } from '../platform/base/errors.ts';
 import { Background, inNamespace, ip, ipBatch, run, until } from './process.ts';
 import type { Finished } from './process.ts';
-import { MAIN, daemonCommand } from './daemon-command.ts';
-import type { DaemonOptions } from './daemon-command.ts';
+import { MAIN, daemonCommand, needsEnrolment } from './daemon-command.ts';
+import type { ClusterKind, DaemonOptions } from './daemon-command.ts';
+import { READY_MS, enrol } from './enrolment.ts';
 import type { RunRecord } from './run-record.ts';
-
-/** Generous: on a busy machine a dozen daemons may start at once. */
-const READY_MS = 90_000;
 
 /** The test bed (testbed.ts), as its hosts see it. */
 export interface HostTestbed {
   readonly scratch: string;
   readonly record: RunRecord;
+  readonly cluster: ClusterKind;
   readonly hosts: readonly Host[];
   readonly runInProcess: ((args: readonly string[]) => Promise<Finished> | undefined) | undefined;
   namespaceName(suffix: string): string;
@@ -129,13 +128,30 @@ export class Daemon {
   readonly socket: string;
   readonly process: Background;
   readonly #api: ApiClient;
+  readonly #enrolment: Promise<void>;
 
   constructor(host: Host, options: DaemonOptions, logFile: string) {
     this.host = host;
-    this.socket = join(host.scratch, 'overlayd.sock');
+    this.socket = socketOf(host);
     this.#api = new ApiClient(this.socket);
     this.process = new Background(host.inside(daemonCommand(host, this.socket, options)), logFile);
     host.testbed.record.addProcess(this.process.pid);
+    this.#enrolment = this.#enrol(options);
+    // `ready` reports a failure.
+    this.#enrolment.catch(() => undefined);
+  }
+
+  async #enrol(options: DaemonOptions): Promise<void> {
+    const { hosts, cluster } = this.host.testbed;
+    const [seed] = options.join ?? hosts;
+    const issuer = hosts.find(({ ipv4 }) => ipv4 === seed?.ipv4);
+    if (issuer === undefined || !needsEnrolment(this.host, options)) return;
+    await enrol({
+      socket: this.socket,
+      issuerSocket: socketOf(issuer),
+      isEncrypted: cluster === 'closed',
+      isRunning: () => this.process.running,
+    });
   }
 
   /** Runs a client verb against this daemon. */
@@ -169,6 +185,7 @@ export class Daemon {
    * Waits until the daemon is ready and sees at least `peers` other hosts alive; fails at once when it ends.
    */
   async ready(peers = 0): Promise<void> {
+    await this.#enrolment;
     await until(`${this.host.name} is ready and sees ${peers} others`, READY_MS, async () => {
       if (!this.process.running) {
         const message = `${this.host.name}: overlayd exited: ${tail(this.log())}`;
@@ -240,6 +257,10 @@ function macFor(ipv4: string): string {
 function ipv6For(ipv4: string): string {
   const [a = 0, b = 0, c = 0, d = 0] = ipv4.split('.').map(Number);
   return `fd42::${((a << 8) | b).toString(16)}:${((c << 8) | d).toString(16)}`;
+}
+
+function socketOf({ scratch }: Host): string {
+  return join(scratch, 'overlayd.sock');
 }
 
 function tail(text: string): string {

@@ -14,6 +14,7 @@ import { mkdirSync, mkdtempSync, realpathSync } from 'node:fs';
 import { tmpdir } from 'node:os';
 import { join } from 'node:path';
 import { OverlaydError } from '../platform/base/errors.ts';
+import type { ClusterKind } from './daemon-command.ts';
 import { Host } from './hosts.ts';
 import { inNamespace, ip, ipBatch, run } from './process.ts';
 import type { Finished } from './process.ts';
@@ -23,6 +24,8 @@ import { RunRecord, sweepLeftovers } from './run-record.ts';
 export interface TestbedOptions {
   /** MTU of the underlay, bytes; default 1500. */
   readonly mtu?: number;
+  /** The cluster that the daemons form; by default a closed one with encrypted networks. */
+  readonly cluster?: ClusterKind | undefined;
   /** Runs a client command without a new process, or returns undefined if the command needs one. */
   readonly runInProcess?: (args: readonly string[]) => Promise<Finished> | undefined;
 }
@@ -32,6 +35,7 @@ const HOSTS_MAX = 200;
 export class Testbed {
   readonly id: string;
   readonly mtu: number;
+  readonly cluster: ClusterKind;
   readonly runInProcess: TestbedOptions['runInProcess'];
   /** Directory for sockets, state and logs of everything in this test bed. */
   readonly scratch: string;
@@ -51,6 +55,7 @@ export class Testbed {
     if (problem !== undefined) throw new OverlaydError('OVL_DEMO_IMPOSSIBLE', problem.message, problem);
     sweepLeftovers();
     this.mtu = options.mtu ?? 1500;
+    this.cluster = options.cluster ?? 'closed';
     this.runInProcess = options.runInProcess;
     this.scratch = mkdtempSync(join(realpathSync(tmpdir()), 'ovd-'));
     this.id = this.scratch.slice(-6);

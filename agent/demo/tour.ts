@@ -129,7 +129,13 @@ class Tour {
   }
 
   async #createNetwork(daemon: Daemon, { name, isEncrypted }: Network): Promise<void> {
-    await this.#command(daemon, 'networks', 'create', name, ...(isEncrypted ? ['--encrypted'] : []));
+    await this.#command(
+      daemon,
+      'networks',
+      'create',
+      name,
+      ...(isEncrypted ? [] : ['--opt', 'encrypted=false']),
+    );
   }
 
   async #addServer(daemon: Daemon, network: Network, name: string, ...flags: string[]): Promise<Container> {

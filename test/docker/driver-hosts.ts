@@ -2,7 +2,7 @@
 import { existsSync, readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Test } from 'tap';
-import { clusterApi } from '../../agent/cluster/enrolment/api.ts';
+import type { ClusterKind } from '../../agent/demo/daemon-command.ts';
 import type { Daemon, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import type { Testbed } from '../../agent/demo/testbed.ts';
@@ -10,7 +10,6 @@ import { testbedProblem } from '../../agent/demo/testbed.ts';
 import { allKnown, signalDaemon, testbedFor } from '../netns/cluster.ts';
 import { endpointInterfaces } from '../netns/endpoint-interfaces.ts';
 import { rootTest } from '../netns/guard.ts';
-import { apiOf, command, invite } from '../netns/tokens.ts';
 import type { DockerContainer, DockerdOptions } from './engine.ts';
 import { Engine, engineProblem } from './engine.ts';
 import { ANSWER_SECONDS } from '../netns/answers.ts';
@@ -22,8 +21,7 @@ export interface DriverOptions {
   readonly hosts: number;
   /** Further arguments of `overlayd run`. */
   readonly args?: readonly string[];
-  /** The first host creates a closed cluster, and the others join it with tokens. */
-  readonly isClosed?: true;
+  readonly cluster?: ClusterKind;
   readonly dockerd?: DockerdOptions;
   /** By host, the main.js of its first daemon, if that is not the current build. */
   readonly programs?: readonly string[];
@@ -56,12 +54,11 @@ export class DriverHosts {
 
   /** overlayd stands before dockerd, as its unit says. */
   static async start(t: Test, options: DriverOptions): Promise<DriverHosts> {
-    const { testbed, daemons } = testbedFor(t);
+    const { testbed, daemons } = testbedFor(t, { cluster: options.cluster });
     for (let made = 0; made < options.hosts; made++) testbed.addHost();
     const engines = await Promise.all(testbed.hosts.map((host) => Engine.hold(host)));
     const hosts = new DriverHosts(testbed, engines, daemons, options);
     for (const index of engines.keys()) hosts.startDaemon(index, options.programs?.[index]);
-    if (options.isClosed) await closeCluster(daemons);
     await Promise.all(daemons.map((daemon) => allKnown(daemon, options.hosts)));
     await Promise.all(engines.map((engine) => engine.startDockerd(options.dockerd)));
     return hosts;
@@ -88,8 +85,7 @@ export class DriverHosts {
     const engine = this.engine(index);
     const { pluginOf = () => '/run/docker/plugins/overlayd.sock', args: more = [] } = this.#options;
     const args = ['--docker-socket', engine.socket, '--docker-plugin', pluginOf(index), ...more];
-    const access = this.#options.isClosed && ({ join: [], open: false } as const);
-    const daemon = engine.host.startDaemon({ wrapper: engine.wrapper, args, program, ...access });
+    const daemon = engine.host.startDaemon({ wrapper: engine.wrapper, args, program });
     this.daemons[index] = daemon;
     return daemon;
   }
@@ -182,16 +178,6 @@ export class DriverHosts {
 
   #stateFile(index: number): string {
     return join(this.host(index).scratch, 'state', 'docker.jsonl');
-  }
-}
-
-async function closeCluster(daemons: readonly Daemon[]): Promise<void> {
-  const [first, ...others] = daemons as [Daemon, ...Daemon[]];
-  for (const daemon of daemons) await daemon.ready(0);
-  await apiOf(first).ask(clusterApi.init, { body: {} });
-  for (const { host } of others) {
-    const { status, stderr } = await command(host, ['join', (await invite(first)).token]);
-    if (status !== 0) throw new Error(`${host.name} cannot join: ${stderr}`);
   }
 }
 

@@ -39,7 +39,7 @@ for (const access of withSoak(['keyring'], ['open']))
 
 async function upgradeOneHost(t: Test): Promise<void> {
   const released = buildRelease(PREVIOUS);
-  const hosts = await DriverHosts.start(t, { hosts: 2, isClosed: true, programs: [released] });
+  const hosts = await DriverHosts.start(t, { hosts: 2, programs: [released] });
   const [old, current] = [hosts.engine(OLD), hosts.engine(NEW)];
   t.ok(hosts.daemon(OLD).process.argv.includes(released), 'the first host runs the release');
   await hosts.createNetwork('blue', ['--subnet', '10.61.0.0/16'], ['--opt', 'mesh']);
@@ -113,7 +113,12 @@ async function upgradeTogether(t: Test, hasKeyring: boolean): Promise<void> {
   const keyring = join(t.testdir(), 'keyring');
   writeFileSync(keyring, sample(PREVIOUS, 'keyring'), { mode: 0o600 });
   const args = hasKeyring ? ['--keyring', keyring] : [];
-  const hosts = await DriverHosts.start(t, { hosts: 2, args, programs: [released, released] });
+  const hosts = await DriverHosts.start(t, {
+    cluster: 'open',
+    hosts: 2,
+    args,
+    programs: [released, released],
+  });
   const indexes = [...hosts.engines.keys()];
   const runOnEachHost = (name: string, network: string): Promise<DockerContainer[]> =>
     Promise.all(indexes.map((index) => hosts.engine(index).run(`${name}${index}`, network)));

@@ -36,7 +36,7 @@ dockerTest('containers get a veth pair, and Docker leaves no interface behind', 
   ]);
   const one = await engine.run('one', 'blue', { args: ['-p', '8080:80'] });
   const two = await engine.run('two', 'blue', { args: ['--mac-address', MAC] });
-  t.match(await link(one), /mtu 1450 .* veth .* gso_max_segs 44 /);
+  t.match(await link(one), /mtu 1418 .* veth .* gso_max_segs 44 /);
   t.match(await link(two), new RegExp(`link/ether ${MAC} .* veth `), "the user's MAC is used");
   t.strictSame(await failures([one, two]), []);
   await checkInterfaces('the host ends and the TAPs stay on the host', 'one', 'two');

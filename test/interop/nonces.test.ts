@@ -40,7 +40,7 @@ const problem = missing(['ping', ...CAPTURE_PROGRAMS]) ?? buildProblem(PREVIOUS)
 
 rootTest('no nonce is used twice across rekeys, a killed thread and restarts', problem, async (t) => {
   const program = buildRelease(PREVIOUS);
-  const { testbed, daemons } = testbedFor(t);
+  const { testbed, daemons } = testbedFor(t, { cluster: 'open' });
   const [senderHost, receiverHost] = [testbed.addHost(), testbed.addHost()];
   const capture = await Capture.start(senderHost);
   const startSender = (): Daemon => {

@@ -62,7 +62,7 @@ async function expectShutOut(t: Test, { testbed, daemons }: Cluster, args: reado
 }
 
 netnsTest('an open cluster is closed without losing a packet', ['ping'], async (t) => {
-  const cluster = await startCluster(t, { hosts: 3 });
+  const cluster = await startCluster(t, { cluster: 'open', hosts: 3 });
   const [a] = cluster.daemons as [Daemon];
   t.match(await a.client('init', '--adopt'), {
     status: 2,
@@ -100,6 +100,7 @@ netnsTest('a keyring cluster is closed without losing an encrypted packet', ['pi
   const key = randomBytes(32).toString('base64');
   let args: string[] = [];
   const cluster = await startCluster(t, {
+    cluster: 'open',
     hosts: 3,
     argsOf: ({ testbed }) => {
       const file = join(testbed.scratch, 'keyring');
@@ -119,7 +120,7 @@ netnsTest('a keyring cluster is closed without losing an encrypted packet', ['pi
 });
 
 netnsTest('hosts that are killed at each step end up closed', [], async (t) => {
-  const { daemons } = await startCluster(t, { hosts: 3 });
+  const { daemons } = await startCluster(t, { cluster: 'open', hosts: 3 });
   const hosts = daemons.map(({ host }) => host);
   const crash = async (index: number): Promise<void> => {
     await daemons[index]!.stop('SIGKILL');
@@ -152,7 +153,7 @@ netnsTest('hosts that are killed at each step end up closed', [], async (t) => {
 });
 
 netnsTest('a host that is down must be left out', [], async (t) => {
-  const { daemons } = await startCluster(t, { hosts: 3 });
+  const { daemons } = await startCluster(t, { cluster: 'open', hosts: 3 });
   const [a, b, down] = daemons as [Daemon, Daemon, Daemon];
   await until('a knows the key of h3', WAIT_MS, async () => {
     return (await apiOf(a).ask(adoptionApi.show)).hosts.every(({ fingerprint }) => fingerprint !== undefined);

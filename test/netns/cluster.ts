@@ -3,7 +3,7 @@ import { existsSync, readFileSync, readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Test } from 'tap';
 import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
-import type { DaemonOptions } from '../../agent/demo/daemon-command.ts';
+import type { ClusterKind, DaemonOptions } from '../../agent/demo/daemon-command.ts';
 import type { Container, Daemon, Host } from '../../agent/demo/hosts.ts';
 import { runNow, until } from '../../agent/demo/process.ts';
 import { Testbed } from '../../agent/demo/testbed.ts';
@@ -13,6 +13,7 @@ import { runInProcess } from './in-process.ts';
 
 export interface ClusterOptions extends DaemonOptions {
   readonly hosts: number;
+  readonly cluster?: ClusterKind | undefined;
   /** MTU of the underlay, bytes. */
   readonly mtu?: number;
   /** Every client command is a process of its own. */
@@ -77,6 +78,7 @@ function auditRepairs({ name, scratch }: Host): string[] {
  */
 export async function startCluster(t: Test, options: ClusterOptions): Promise<Cluster> {
   const { testbed, daemons } = testbedFor(t, {
+    cluster: options.cluster,
     ...(options.mtu !== undefined && { mtu: options.mtu }),
     ...(options.realClients && { runInProcess: () => undefined }),
   });

@@ -50,7 +50,7 @@ netnsTest('the default demo needs no program but those that make namespaces', []
   t.strictSame(headingsOf(manual), headingsOf(stdout), 'the manual shows the same steps');
 });
 
-for (const flags of withSoak([['--encrypted']], [[]]))
+for (const flags of withSoak([[]], [['--unencrypted']]))
   netnsTest(`the demo ${flags.join(' ')} resolves names through DNS`, ['iptables'], async (t) => {
     const argv = [process.execPath, MAIN, 'demo', '--hosts', '2', ...flags];
     const { status, stdout, stderr } = await run(argv, LIMIT_MS);

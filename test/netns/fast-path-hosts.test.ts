@@ -220,7 +220,7 @@ netnsTest(
   'a taken port leaves the host in mode "local", and a second daemon leaves the interfaces alone',
   [],
   async (t) => {
-    const { testbed, daemons } = testbedFor(t);
+    const { testbed, daemons } = testbedFor(t, { cluster: 'unencrypted' });
     const host = testbed.addHost();
     const holder = await serve(host, 'udp-echo', host.ipv4, '4799');
     daemons.push(host.startDaemon({ args: ON }));

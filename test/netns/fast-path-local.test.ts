@@ -34,7 +34,7 @@ const SPOOFER = `const [source, target] = process.argv.slice(1);
   socket.bind(${SOURCE_PORT}, source, () => send(${SPOOFED_DATAGRAMS}));`;
 
 netnsTest('the mode local', FAST_PATH_PROGRAMS, async (t) => {
-  const { testbed, daemons } = testbedFor(t);
+  const { testbed, daemons } = testbedFor(t, { cluster: 'unencrypted' });
   const host = testbed.addHost();
   const outside = testbed.addHost();
   const daemon = await startHost(host, { args: ['--fast-path', 'local'] });

@@ -44,7 +44,7 @@ function sweepsTo(...to: Parameters<typeof connectionsTo>): ConnectionTarget[] {
 }
 
 netnsTest('packets above the MTU of a network', [...FAST_PATH_PROGRAMS, 'ping'], async (t) => {
-  const { testbed, daemons } = testbedFor(t);
+  const { testbed, daemons } = testbedFor(t, { cluster: 'unencrypted' });
   const [host, otherHost, outside] = [testbed.addHost(), testbed.addHost(), testbed.addHost()];
   const keyring = join(host.scratch, 'keyring');
   writeFileSync(keyring, `${randomBytes(32).toString('base64')}\n`, { mode: 0o600 });

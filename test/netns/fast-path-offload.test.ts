@@ -42,7 +42,7 @@ interface Bench {
 
 function openBench(test: Test, hook: Hook): Bench {
   const maps = createMaps();
-  const namespace = testbedFor(test).testbed.addNamespace('offload');
+  const namespace = testbedFor(test, { cluster: 'unencrypted' }).testbed.addNamespace('offload');
   return inNamespace(`/run/netns/${namespace}`, () => {
     const open = (name: string): Tap => openTap({ name, mtu: 1500, offload: true, persist: false });
     const [container, device] = [open('container'), open('device')];

@@ -31,7 +31,7 @@ export async function startPair(
   t: Test,
   prepare: (host: Host) => DaemonOptions | Promise<DaemonOptions> = () => ({}),
 ): Promise<Pair> {
-  const { testbed, daemons } = testbedFor(t);
+  const { testbed, daemons } = testbedFor(t, { cluster: 'unencrypted' });
   const hosts = [testbed.addHost(), testbed.addHost()] as const;
   for (const host of hosts) daemons.push(host.startDaemon({ args: ON, ...(await prepare(host)) }));
   await Promise.all(daemons.map((daemon) => allKnown(daemon, 2)));

@@ -35,7 +35,7 @@ const QUICK_NEIGHBOURS = ['ipv4', 'ipv6'].flatMap((family) => [
 
 netnsTest('traffic survives the daemon', FAST_PATH_PROGRAMS, async (t) => {
   t.setTimeout(600_000);
-  const { testbed, daemons } = testbedFor(t);
+  const { testbed, daemons } = testbedFor(t, { cluster: 'unencrypted' });
   const [here, there] = [testbed.addHost(), testbed.addHost()];
   const outside = testbed.addHost();
   const start = async (host: Host): Promise<Daemon> => {

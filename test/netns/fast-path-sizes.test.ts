@@ -60,7 +60,7 @@ function bytesToDaemon(host: Host): number {
 }
 
 netnsTest('hosts with different MTUs', [...FAST_PATH_PROGRAMS, 'nft'], async (t) => {
-  const { testbed, daemons } = testbedFor(t);
+  const { testbed, daemons } = testbedFor(t, { cluster: 'unencrypted' });
   const hosts = [testbed.addHost(), testbed.addHost()] as const;
   hosts[1].ip('link', 'set', 'eth0', 'mtu', '1400');
   const [large, small] = [await startHost(hosts[0], { args: ON }), await startHost(hosts[1], { args: ON })];

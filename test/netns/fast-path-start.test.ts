@@ -23,7 +23,7 @@ netnsTest(
   'the default is local, init changes it to on, and off removes it',
   FAST_PATH_PROGRAMS,
   async (t) => {
-    const { testbed, daemons } = testbedFor(t);
+    const { testbed, daemons } = testbedFor(t, { cluster: 'unencrypted' });
     const host = testbed.addHost();
     const first = await startAlone(daemons, host, [], { wrapper: [...WITHOUT_VARIABLE, ...RIGHTS] });
     const local = 'local (the default on a host that runs alone)';
@@ -59,7 +59,7 @@ netnsTest(
 );
 
 netnsTest('without CAP_BPF the daemon says why, and forwards by itself', FAST_PATH_PROGRAMS, async (t) => {
-  const { testbed, daemons } = testbedFor(t);
+  const { testbed, daemons } = testbedFor(t, { cluster: 'unencrypted' });
   const host = testbed.addHost();
   const args = ['--fast-path', 'on'];
   const first = await startAlone(daemons, host, args);
@@ -77,7 +77,7 @@ netnsTest('without CAP_BPF the daemon says why, and forwards by itself', FAST_PA
 });
 
 netnsTest("nothing is left behind, not even on the operator's TAP", FAST_PATH_PROGRAMS, async (t) => {
-  const { testbed, daemons } = testbedFor(t);
+  const { testbed, daemons } = testbedFor(t, { cluster: 'unencrypted' });
   const host = testbed.addHost();
   host.ip('tuntap', 'add', 'tap0', 'mode', 'tap');
   const leftovers = async (): Promise<unknown> => ({

@@ -11,7 +11,7 @@ import { PING_WAIT, isAnswered } from './answers.ts';
 const PATIENCE_MS = 60_000;
 
 netnsTest('a host behind a stateful firewall is reached', ['ping', 'iptables'], async (t) => {
-  const { testbed, daemons } = testbedFor(t);
+  const { testbed, daemons } = testbedFor(t, { cluster: 'open' });
   const [h1, h2] = [testbed.addHost(), testbed.addHost()] as [Host, Host];
   for (const rule of ['-m conntrack --ctstate ESTABLISHED -j ACCEPT', '-i eth0 -j DROP'])
     await h2.exec(['iptables', '-w', '-A', 'INPUT', ...rule.split(' ')]);

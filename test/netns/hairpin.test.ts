@@ -113,7 +113,7 @@ async function collideWithServices(
 }
 
 async function check(t: Test, fastPath: 'on' | 'off'): Promise<void> {
-  const { testbed, daemons } = testbedFor(t);
+  const { testbed, daemons } = testbedFor(t, { cluster: 'unencrypted' });
   const [h1, h2, outside] = [testbed.addHost(), testbed.addHost(), testbed.addHost()];
   // Only the client's host needs the option.
   const args = ['--fast-path', fastPath, '--hairpin', 'on'];

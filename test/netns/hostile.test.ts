@@ -52,7 +52,7 @@ function rssKib(daemon: Daemon): number {
 
 for (const io of ['batch', 'dgram']) {
   netnsTest(`forged and broken datagrams, --io ${io}`, ['ping'], async (t) => {
-    const { testbed, daemons } = await startCluster(t, { hosts: 2, args: ['--io', io] });
+    const { testbed, daemons } = await startCluster(t, { cluster: 'open', hosts: 2, args: ['--io', io] });
     const [target, member] = testbed.hosts;
     const [daemon] = daemons;
     if (target === undefined || member === undefined || daemon === undefined) throw new Error('two hosts');
@@ -89,7 +89,7 @@ for (const [io, frames, refused] of withSoak(
   ],
 )) {
   netnsTest(`${frames} random source MACs, --io ${io}`, ['ping'], async (t) => {
-    const { testbed, daemons } = await startCluster(t, { hosts: 3, args: ['--io', io] });
+    const { testbed, daemons } = await startCluster(t, { cluster: 'open', hosts: 3, args: ['--io', io] });
     const containers = testbed.hosts.map((host) => host.addContainer());
     await allLearnt(daemons, containers);
     const [first, second, attacker] = containers;
@@ -130,7 +130,7 @@ for (const [io, frames, refused] of withSoak(
 
 netnsTest('a stranger that speaks from UDP port 0 ends nothing', [], async (t) => {
   // Clear gossip: whoever pings is answered.
-  const { testbed, daemons } = await startCluster(t, { hosts: 2 });
+  const { testbed, daemons } = await startCluster(t, { cluster: 'open', hosts: 2 });
   const [target] = testbed.hosts;
   const [daemon] = daemons;
   if (target === undefined || daemon === undefined) throw new Error('two hosts');
@@ -141,7 +141,7 @@ netnsTest('a stranger that speaks from UDP port 0 ends nothing', [], async (t) =
 });
 
 netnsTest('ARP that lies', ['ping'], async (t) => {
-  const { testbed, daemons } = await startCluster(t, { hosts: 3 });
+  const { testbed, daemons } = await startCluster(t, { cluster: 'open', hosts: 3 });
   const containers = testbed.hosts.map((host) => host.addContainer());
   await allLearnt(daemons, containers);
   const attacker = containers[2];

@@ -24,7 +24,7 @@ const STEADY_CLIENT = `const s = require('net').connect({ host: process.argv[1],
 
 for (const mode of withSoak(['on'], ['off']))
   netnsTest(`an internal network, fast path ${mode}`, ['iptables', 'ping', 'sysctl'], async (t) => {
-    const { testbed, daemons } = testbedFor(t);
+    const { testbed, daemons } = testbedFor(t, { cluster: 'unencrypted' });
     const hosts = [testbed.addHost(), testbed.addHost()] as const;
     const [host, outside] = [hosts[0], testbed.addHost()];
     const drivers = hosts.map((each) => new DriverCalls(each));

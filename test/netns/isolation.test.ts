@@ -41,7 +41,7 @@ netnsTest(
   'containers cannot reach the ports of cluster hosts',
   ['nft', 'iptables', 'ping', 'sysctl'],
   async (t) => {
-    const { testbed, daemons } = testbedFor(t);
+    const { testbed, daemons } = testbedFor(t, { cluster: 'unencrypted' });
     const [a, b, stranger] = [testbed.addHost(), testbed.addHost(), testbed.addHost()] as [Host, Host, Host];
     // Host b has its data port on a second address. It joins a, so a knows it through gossip alone.
     const dataAddress = '10.77.0.102';
@@ -127,7 +127,7 @@ netnsTest(
 );
 
 netnsTest('an IPv6 cluster with a host whose uplink is a bridge', ['nft', 'sysctl'], async (t) => {
-  const { testbed, daemons } = testbedFor(t);
+  const { testbed, daemons } = testbedFor(t, { cluster: 'unencrypted' });
   const [a, b, stranger] = [testbed.addHost(), testbed.addHost(), testbed.addHost()] as [Host, Host, Host];
   b.ip('link', 'add', 'br-lan', 'type', 'bridge');
   b.ip('addr', 'flush', 'dev', 'eth0');
@@ -163,7 +163,7 @@ netnsTest(
   'containers reach no port of overlayd at the other addresses of a host',
   ['nft', 'iptables', 'ip6tables', 'sysctl', 'ss'],
   async (t) => {
-    const { testbed, daemons } = testbedFor(t);
+    const { testbed, daemons } = testbedFor(t, { cluster: 'unencrypted' });
     const [a, b] = [testbed.addHost(), testbed.addHost()];
     const others = { secondary: '10.77.0.102', floating: '198.51.100.2', IPv6: b.ipv6 };
     b.ip('addr', 'add', `${others.secondary}/24`, 'dev', 'eth0');
@@ -211,7 +211,7 @@ netnsTest(
 );
 
 netnsTest('the number of rules does not grow with the number of hosts', ['nft'], async (t) => {
-  const host = testbedFor(t).testbed.addHost();
+  const host = testbedFor(t, { cluster: 'unencrypted' }).testbed.addHost();
   enter(t, host);
   const facts = { dataPort: 4789, fastPathPort: 4799, gossipPort: 7946, hasHostLink: true };
   const table = isolationTable();

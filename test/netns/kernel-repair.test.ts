@@ -155,7 +155,7 @@ function attachTcx(t: Test, host: Host, device: string, verdict: number): (() =>
 
 netnsTest('overlayd undoes the changes of other programs', PROGRAMS, async (t) => {
   t.setTimeout(900_000);
-  const { testbed, daemons } = testbedFor(t);
+  const { testbed, daemons } = testbedFor(t, { cluster: 'unencrypted' });
   const [here, there, outside] = [testbed.addHost(), testbed.addHost(), testbed.addHost()];
   // This rule diverts the host's own traffic, so overlayd adds a routing rule before it.
   here.ip('-6', 'route', 'add', 'default', 'dev', 'eth0', 'table', '8');
@@ -268,7 +268,7 @@ netnsTest('overlayd undoes the changes of other programs', PROGRAMS, async (t) =
 });
 
 netnsTest("a repair is logged if the gateway's sync finds the host link down first", [], async (t) => {
-  const host = testbedFor(t).testbed.addHost();
+  const host = testbedFor(t, { cluster: 'unencrypted' }).testbed.addHost();
   host.ip('tuntap', 'add', 'overlayd0', 'mode', 'tap');
   host.ip('link', 'set', 'overlayd0', 'alias', 'overlayd:overlayd0');
   const messages: string[] = [];
@@ -286,7 +286,7 @@ netnsTest("a repair is logged if the gateway's sync finds the host link down fir
 });
 
 netnsTest('a run without CAP_BPF keeps a container connected that loses its filters', PROGRAMS, async (t) => {
-  const { testbed, daemons } = testbedFor(t);
+  const { testbed, daemons } = testbedFor(t, { cluster: 'unencrypted' });
   const host = testbed.addHost();
   const args = ['--fast-path', 'local'];
   const first = await startHost(host, { args });

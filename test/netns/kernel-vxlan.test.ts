@@ -16,7 +16,7 @@ const TRANSFER_BYTES = 32 << 20;
 
 /** Two hosts with overlayd and one with a kernel device, which they know as a static peer. */
 async function mixedCluster(t: Test, args: readonly string[]): Promise<{ kernel: Host; overlay: Host[] }> {
-  const { testbed, daemons } = testbedFor(t);
+  const { testbed, daemons } = testbedFor(t, { cluster: 'unencrypted' });
   const overlay = [testbed.addHost(), testbed.addHost()];
   const kernel = testbed.addHost();
   await addKernelVxlan(kernel, VNI, overlay);
@@ -64,7 +64,7 @@ for (const [io, offloads] of withSoak(
 for (const io of withSoak(['batch'], ['dgram'])) {
   const programs = [...KERNEL_PEER_PROGRAMS, ...CAPTURE_PROGRAMS];
   netnsTest(`tshark finds no fault in what --io ${io} sends`, programs, async (t) => {
-    const { testbed } = await startCluster(t, { hosts: 2, args: ['--io', io] });
+    const { testbed } = await startCluster(t, { cluster: 'unencrypted', hosts: 2, args: ['--io', io] });
     // Captured on a veth, a datagram with offloads is not yet what a wire would carry.
     for (const host of testbed.hosts) await setOffloads(host, 'off', ['tx', 'gso', 'gro', 'tso']);
     const [first, second] = testbed.hosts;
@@ -101,7 +101,7 @@ for (const [io, offload] of withSoak(
     `a data plane alone and a kernel vxlan device with offloads ${offload}, ${io}`,
     ['ping', 'iperf3', 'ethtool'],
     async (t) => {
-      const { testbed } = testbedFor(t);
+      const { testbed } = testbedFor(t, { cluster: 'unencrypted' });
       const [ours, kernel] = [testbed.addHost(), testbed.addHost()];
       const dataplane = new DataplaneHost(ours);
       await dataplane.open({ io });

@@ -75,7 +75,7 @@ function ask(socketPath: string, path: string, body?: string): Promise<{ status:
 }
 
 netnsTest('off, transition, required: nobody is lost on the way', [], async (t) => {
-  const cluster = await startCluster(t, { hosts: 3 });
+  const cluster = await startCluster(t, { cluster: 'open', hosts: 3 });
   t.match(await cluster.daemons[0]!.status(), { gossipEncryption: { mode: 'off' } });
   t.match(await cluster.daemons[0]!.client('keyring', 'ls'), {
     status: 1,
@@ -125,6 +125,7 @@ async function restart(cluster: Cluster, index: number, args: readonly string[])
 netnsTest('rotation by hand; no key is ever told', [], async (t) => {
   const logs = ['--log-level', 'trace', '--log-format', 'json'];
   const cluster = await startCluster(t, {
+    cluster: 'open',
     hosts: 3,
     argsOf: (host) => ['--keyring', writeKey(host, 'keyring', PLANTED), ...logs],
   });
@@ -224,6 +225,7 @@ netnsTest('rotation by hand; no key is ever told', [], async (t) => {
 
 netnsTest('keys change by themselves', [], async (t) => {
   const cluster = await startCluster(t, {
+    cluster: 'open',
     hosts: 3,
     argsOf: (host) => ['--keyring', writeKey(host, 'keyring', PLANTED), '--gossip-rekey-interval', '10s'],
   });

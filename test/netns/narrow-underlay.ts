@@ -28,7 +28,7 @@ export class NarrowUnderlay {
   }
 
   static async start(t: Test, options: NarrowOptions): Promise<NarrowUnderlay> {
-    const { testbed, daemons } = testbedFor(t);
+    const { testbed, daemons } = testbedFor(t, { cluster: 'unencrypted' });
     for (let i = 0; i < 2; i++) {
       await canBeNarrowed(testbed.addHost());
     }

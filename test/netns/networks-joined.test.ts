@@ -48,7 +48,7 @@ netnsTest('attached on two hosts of three, used, refused to go, forced', ['ping'
   const passive = await inspected(a, 'blue');
   test.strictSame([passive.uses, passive.members, passive.tap], [[], [], undefined], 'nobody takes part yet');
   const attached = await a.json<NetworkSummary>('networks', 'attach', 'blue', '--tap', 'blue0');
-  test.match(attached, { tap: 'blue0', mtu: 1450 });
+  test.match(attached, { tap: 'blue0', mtu: 1418 });
   const { tap = '' } = await b.json<NetworkSummary>('networks', 'attach', 'blue');
   test.match(tap, /^ov\d+$/, 'a name was chosen');
   await Promise.all([

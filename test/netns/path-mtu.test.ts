@@ -278,7 +278,7 @@ netnsTest('an underlay narrow from the start: TAPs follow, forgeries change noth
 });
 
 netnsTest('an underlay of 1,280, as WireGuard links have it, is used whole', ['ip'], async (t) => {
-  const { daemons } = await startCluster(t, { hosts: 2, mtu: 1280 });
+  const { daemons } = await startCluster(t, { cluster: 'unencrypted', hosts: 2, mtu: 1280 });
   for (const daemon of daemons) {
     await until(`${daemon.host.name}: the path is known`, 10_000, async () => {
       return (await daemon.peers()).some(({ pathMtu, rttMs }) => pathMtu === 1280 && rttMs !== undefined);

@@ -48,7 +48,7 @@ for (const [mode, start] of withSoak(
     `a peer's packets for the host link, fast path ${mode}, ${start}`,
     ['iptables', 'nft', 'ping'],
     async (t) => {
-      const { testbed, daemons } = testbedFor(t);
+      const { testbed, daemons } = testbedFor(t, { cluster: 'unencrypted' });
       const [host, peer, lan] = [testbed.addHost(), testbed.addHost(), testbed.addHost()];
       const options = { args: ['--fast-path', mode] };
       for (const each of [host, peer]) daemons.push(await startHost(each, options));

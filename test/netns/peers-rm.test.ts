@@ -224,7 +224,7 @@ netnsTest('the founder is removed while other hosts are away', [], async (t) => 
 });
 
 netnsTest('in an open cluster, a down host is removed with a warning', [], async (t) => {
-  const { daemons } = await startCluster(t, { hosts: 3 });
+  const { daemons } = await startCluster(t, { cluster: 'open', hosts: 3 });
   await takeRanges(daemons, ['overlay']);
   const [a, b, c] = daemons as [Daemon, Daemon, Daemon];
   // The first host owns the root of the ranges, which both other hosts must agree to take over.

@@ -11,6 +11,7 @@ import type { NetworkCreate } from '../../agent/platform/config/schema.ts';
 import { ANSWER_MS } from './answers.ts';
 import { startHost } from './attached.ts';
 import { testbedFor } from './cluster.ts';
+import type { ClusterOptions } from './cluster.ts';
 import { WAIT_MS, apiOf } from './tokens.ts';
 import type { Place } from './traffic.ts';
 
@@ -34,10 +35,14 @@ export interface PolicyBed {
 }
 
 /** Starts hosts that forward packets, and waits until they know each other. */
-export async function startPolicyBed(t: Test, hosts: number, common: DaemonOptions = {}): Promise<PolicyBed> {
+export async function startPolicyBed(
+  t: Test,
+  hosts: number,
+  common: Omit<ClusterOptions, 'hosts'> = {},
+): Promise<PolicyBed> {
   t.setTimeout(600_000);
-  const { testbed, daemons: all } = testbedFor(t);
-  const start = async (host: Host, options = common): Promise<Daemon> => {
+  const { testbed, daemons: all } = testbedFor(t, { cluster: common.cluster });
+  const start = async (host: Host, options: DaemonOptions = common): Promise<Daemon> => {
     const daemon = await startHost(host, options);
     all.push(daemon);
     await until(`${host.name} answers`, WAIT_MS, () => {

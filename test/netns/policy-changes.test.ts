@@ -32,7 +32,7 @@ const subscriber = (address: string): string[] => [
 
 for (const fastPath of withSoak(['on'], ['off'])) {
   netnsTest(`changes under policy, with the fast path ${fastPath}`, FAST_PATH_PROGRAMS, async (t) => {
-    const bed = await startPolicyBed(t, 2, { args: ['--fast-path', fastPath] });
+    const bed = await startPolicyBed(t, 2, { cluster: 'unencrypted', args: ['--fast-path', fastPath] });
     const [a, first] = bed.daemons as [Daemon, Daemon];
     let b = first;
     const restartB = async (): Promise<void> => {

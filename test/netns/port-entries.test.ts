@@ -73,7 +73,7 @@ async function framesInDaemons(daemons: readonly Daemon[]): Promise<number> {
 
 /** A client on the first host, and a backend on each host. */
 async function setUp(t: Test, flags: string) {
-  const { testbed, daemons } = testbedFor(t);
+  const { testbed, daemons } = testbedFor(t, { cluster: 'unencrypted' });
   const hosts = [testbed.addHost(), testbed.addHost()] as const;
   const args = `${flags} --hairpin on`.split(' ');
   for (const host of hosts) daemons.push(await startHost(host, { args }));

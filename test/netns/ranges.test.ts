@@ -40,7 +40,7 @@ function expectDisjoint(t: Test, lists: readonly (readonly string[])[], what: st
 }
 
 netnsTest('every host has its own addresses, also after restarts and deaths', [], async (t) => {
-  const cluster = await startCluster(t, { hosts: 3 });
+  const cluster = await startCluster(t, { cluster: 'open', hosts: 3 });
   const { daemons } = cluster;
   const { hosts } = cluster.testbed;
   const given = await Promise.all(daemons.map((daemon) => dockerRange(daemon)));
@@ -108,7 +108,7 @@ netnsTest('every host has its own addresses, also after restarts and deaths', []
 });
 
 netnsTest('a host allocates alone, and "peers rm" frees the addresses of the creator', [], async (t) => {
-  const cluster = await startCluster(t, { hosts: 2 });
+  const cluster = await startCluster(t, { cluster: 'open', hosts: 2 });
   const [gone, left] = cluster.testbed.hosts as [Host, Host];
   const [, given] = await Promise.all(cluster.daemons.map((daemon) => dockerRange(daemon)));
   await Promise.all(cluster.daemons.map((daemon) => daemon.stop('SIGKILL')));

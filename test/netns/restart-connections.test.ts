@@ -60,7 +60,7 @@ for (const { signal, fastPath } of VARIANTS) {
   const title = `new connections wait for a daemon that was ended by ${signal}, with the fast path ${fastPath}`;
   netnsTest(title, [...FAST_PATH_PROGRAMS, 'ping'], async (t) => {
     t.setTimeout(600_000);
-    const { testbed, daemons } = testbedFor(t);
+    const { testbed, daemons } = testbedFor(t, { cluster: 'unencrypted' });
     const [here, there] = [testbed.addHost(), testbed.addHost()];
     const outside = testbed.addHost();
     const start = async (host: Host): Promise<Daemon> => {
@@ -160,7 +160,7 @@ for (const { signal, fastPath } of VARIANTS) {
 for (const forwarding of [0, 1]) {
   const title = `no client of the proxy is refused while the daemon is down, with IP forwarding ${forwarding === 1 ? 'on' : 'off'}`;
   netnsTest(title, FAST_PATH_PROGRAMS, async (t) => {
-    const { testbed, daemons } = testbedFor(t);
+    const { testbed, daemons } = testbedFor(t, { cluster: 'unencrypted' });
     const [host, outside] = [testbed.addHost(), testbed.addHost()];
     const settings = ['net.ipv4.ip_forward', 'net.ipv6.conf.all.forwarding'];
     await host.exec(['sysctl', '-qw', ...settings.map((name) => `${name}=${forwarding}`)]);

@@ -38,7 +38,11 @@ function withKeyring(host: Host): string[] {
 
 /** Two hosts of one network; the second has a container that sends back what it gets. */
 async function start(t: Test, isEncrypted = false): Promise<Cluster & { container: Container }> {
-  const cluster = await startCluster(t, { hosts: 2, argsOf: isEncrypted ? withKeyring : () => [] });
+  const cluster = await startCluster(t, {
+    cluster: 'unencrypted',
+    hosts: 2,
+    argsOf: isEncrypted ? withKeyring : () => [],
+  });
   const { testbed, daemons } = cluster;
   const home = testbed.hosts[1] as Host;
   const options = [SUBNET, SUBNET6].flatMap((subnet) => ['--subnet', subnet]);

@@ -50,7 +50,7 @@ async function good(t: Test, daemon: Daemon, ...args: string[]): Promise<string>
 }
 
 netnsTest('a revoked host is out within 5 s, over restarts, until undo or forget', ['ping'], async (t) => {
-  const { testbed, daemons } = await startCluster(t, { hosts: 3, argsOf });
+  const { testbed, daemons } = await startCluster(t, { cluster: 'open', hosts: 3, argsOf });
   const hosts = testbed.hosts;
   const clear = hosts.map((host) => host.addContainer());
   const sealed = hosts.map((host) => host.addContainer({ parent: 'tap1', ipv4: `10.43.${host.number}.2` }));
@@ -118,7 +118,7 @@ netnsTest('a revoked host is out within 5 s, over restarts, until undo or forget
 });
 
 netnsTest('kill -9 right after a revocation: the new gossip key comes after the restart', [], async (t) => {
-  const { testbed, daemons } = await startCluster(t, { hosts: 3, argsOf });
+  const { testbed, daemons } = await startCluster(t, { cluster: 'open', hosts: 3, argsOf });
   const [first, second, out] = testbed.hosts;
   if (first === undefined || second === undefined || out === undefined) throw new Error('three hosts');
   const primaries = async (): Promise<(string | undefined)[]> =>
@@ -153,7 +153,7 @@ netnsTest(
   'with --identities only those listed are members, and SIGHUP takes a new list over',
   [],
   async (t) => {
-    const { testbed, daemons } = await startCluster(t, { hosts: 2 });
+    const { testbed, daemons } = await startCluster(t, { cluster: 'open', hosts: 2 });
     const lines = await good(t, daemons[0]!, 'identities', 'ls', '-o', 'lines');
     t.match(lines, /^\S+ [\w+/]{43}=\n\S+ [\w+/]{43}=\n$/);
     const file = join(testbed.hosts[0]!.scratch, 'identities');

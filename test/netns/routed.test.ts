@@ -88,7 +88,7 @@ netnsTest(
   'three networks on three hosts, two of them routed',
   ['ping', 'iptables', 'sysctl', 'tshark'],
   async (t) => {
-    const cluster = await startCluster(t, { hosts: 3 });
+    const cluster = await startCluster(t, { cluster: 'unencrypted', hosts: 3 });
     const [first, second] = cluster.daemons as [Daemon, Daemon, Daemon];
     // As Docker leaves a host: its kernel would forward.
     const forwarding = ['net.ipv4.ip_forward=1', 'net.ipv6.conf.all.forwarding=1'];
@@ -157,7 +157,7 @@ netnsTest(
       writeFileSync(keyring, `${KEY}\n`, { mode: 0o600 });
       return ['--keyring', keyring];
     };
-    const cluster = await startCluster(t, { hosts: 3, argsOf });
+    const cluster = await startCluster(t, { cluster: 'unencrypted', hosts: 3, argsOf });
     const captures = await Promise.all(cluster.testbed.hosts.map((host) => Capture.start(host, 'frames')));
     // Only hosts that know nothing of each other's networks create routed ones of both kinds.
     const sides = [cluster.testbed.hosts.slice(0, 2), cluster.testbed.hosts.slice(2)] as const;

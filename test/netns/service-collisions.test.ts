@@ -24,7 +24,7 @@ for (const fastPath of withSoak(['on'], ['off']))
     `colliding connections open with the fast path ${fastPath}`,
     [...FAST_PATH_PROGRAMS, 'nft', 'ping'],
     async (t) => {
-      const { testbed, daemons } = testbedFor(t);
+      const { testbed, daemons } = testbedFor(t, { cluster: 'unencrypted' });
       for (const host of [testbed.addHost(), testbed.addHost()])
         daemons.push(await startHost(host, { args: ['--fast-path', fastPath] }));
       await Promise.all(daemons.map((daemon) => daemon.ready(1)));

@@ -45,7 +45,7 @@ const ON = ['--fast-path', 'on'];
 
 /** A client and the backend "near" on the first host, and the backend "far" on the second. */
 async function setUp(t: Test, options: DaemonOptions = { args: ON }) {
-  const { testbed, daemons } = testbedFor(t);
+  const { testbed, daemons } = testbedFor(t, { cluster: 'unencrypted' });
   const hosts = [testbed.addHost(), testbed.addHost()] as const;
   for (const host of hosts) daemons.push(await startHost(host, options));
   await Promise.all(daemons.map((daemon) => daemon.ready(1)));

@@ -20,7 +20,7 @@ function nft(place: Host | Container, commands: string): string {
 
 for (const family of [4, 6] as const) {
   netnsTest(`kernel vxlan over IPv${family}`, [...KERNEL_PEER_PROGRAMS, 'nft', 'iptables'], async (t) => {
-    const { testbed, daemons } = testbedFor(t);
+    const { testbed, daemons } = testbedFor(t, { cluster: 'unencrypted' });
     const [overlay, kernel] = [testbed.addHost(), testbed.addHost()];
     const [ours, theirs] = family === 4 ? [overlay.ipv4, kernel.ipv4] : [overlay.ipv6, kernel.ipv6];
     const args = ['--data-path-addr', ours, '--static-peer', `${theirs},network=overlay`];

@@ -108,7 +108,7 @@ async function checkFields(t: Test, daemon: Daemon): Promise<void> {
 
 for (const release of RELEASES) {
   netnsTest(`the state directories of ${release}`, ['iptables', 'sysctl'], async (t) => {
-    const { testbed, daemons } = testbedFor(t);
+    const { testbed, daemons } = testbedFor(t, { cluster: 'open' });
     const offsetMs = RESTARTED_MS[release] - Date.now();
     daemons.push(...[testbed.addHost(), testbed.addHost()].map((host) => start(release, host, offsetMs)));
     await Promise.all(daemons.map((daemon) => allKnown(daemon, 2)));

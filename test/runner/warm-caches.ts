@@ -9,13 +9,13 @@ import { Testbed } from '../../agent/demo/testbed.ts';
 import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
 
 const program = fileURLToPath(new URL('warm-caches-child.js', import.meta.url));
-const COMMANDS = ['networks create blue --encrypted', 'networks ranges blue', 'peers', 'status', 'doctor'];
+const COMMANDS = ['networks create blue', 'networks ranges blue', 'peers', 'status', 'doctor'];
 
 /** Needs a machine that can make a test bed. */
 export async function warmCaches(): Promise<void> {
   const testbed = new Testbed();
   try {
-    const first = testbed.addHost().startDaemon({ program, args: ['--open'] });
+    const first = testbed.addHost().startDaemon({ program });
     await testbed.addHost().startDaemon().ready(1);
     await first.ready(1);
     for (const line of COMMANDS)

@@ -29,7 +29,7 @@ rootTest(
   'systemctl restart, and a crash of the service',
   testbedProblem()?.message ?? systemdProblem() ?? missing(FAST_PATH_PROGRAMS),
   async (t) => {
-    const { testbed } = testbedFor(t);
+    const { testbed } = testbedFor(t, { cluster: 'unencrypted' });
     const [host, outside] = [testbed.addHost(), testbed.addHost()];
     await host.exec(['sysctl', '-qw', 'net.ipv4.ip_forward=1']);
     const service = await SystemdService.start(t, host, () => ({ 'docker-socket': 'none' }));
@@ -64,7 +64,7 @@ rootTest(
 );
 
 netnsTest('two hosts of a closed cluster', FAST_PATH_PROGRAMS, async (t) => {
-  const { testbed, daemons } = testbedFor(t);
+  const { testbed, daemons } = testbedFor(t, { cluster: 'unencrypted' });
   const hosts = [testbed.addHost(), testbed.addHost()];
   const first = await startAlone(daemons, hosts[0]!, ['--init']);
   // The second host starts with the default mode, local, and changes to on when it joins.

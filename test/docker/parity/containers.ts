@@ -106,7 +106,7 @@ const reach = scenario(
       observe: async ({ client }) =>
         /mtu (\d+)/.exec((await client.exec(['ip', 'link', 'show', 'eth0'])).stdout)?.[1],
       expected: '1500',
-      differs: { by: DIFFERENCES.mtu, overlayd: '1450' },
+      differs: { by: DIFFERENCES.mtu, overlayd: '1418' },
     },
     {
       name: 'a container without NET_ADMIN sends from an address that it was not given',
