@@ -105,7 +105,7 @@ const { values } = parseArgs({
     'idle-seconds': { type: 'string', default: '30' },
   },
 });
-const testbed = new Testbed();
+const testbed = new Testbed({ cluster: 'unencrypted' });
 const engine = new Engine();
 const reference = createServer();
 try {

@@ -15,7 +15,7 @@ const { values } = parseArgs({
   },
 });
 
-const testbed = new Testbed();
+const testbed = new Testbed({ cluster: 'unencrypted' });
 try {
   const hosts = Number(values.hosts);
   for (let made = 0; made < hosts; made++) testbed.addHost();

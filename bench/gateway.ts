@@ -48,7 +48,7 @@ const { values } = parseArgs({
 });
 const settings = { seconds: Number(values.seconds) };
 keepCpusAwake();
-const testbed = new Testbed();
+const testbed = new Testbed({ cluster: 'unencrypted' });
 try {
   const { comparisons, daemons } = await buildWays(testbed);
   const chosen = comparisons.filter(({ title }) => title.includes(values.filter));

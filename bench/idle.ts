@@ -69,7 +69,8 @@ function start(host: Host, main: string, first: Host, more: Record<string, strin
     ...more,
     ...(host !== first && !isClosed && { '--join': first.ipv4 }),
   };
-  const { pid } = host.spawn([process.execPath, main, 'run', ...Object.entries(options).flat()]);
+  const access = isClosed || values.encrypted ? [] : ['--open'];
+  const { pid } = host.spawn([process.execPath, main, 'run', ...Object.entries(options).flat(), ...access]);
   testbed.record.addProcess(pid);
   return { main, pid, api: new ApiClient(socket) };
 }

@@ -54,7 +54,7 @@ const { values } = parseArgs({
 });
 const nameOf = (unique: string): string => (values['same-name'] ? 'project' : unique);
 
-const testbed = new Testbed();
+const testbed = new Testbed({ cluster: 'unencrypted' });
 try {
   const fresh = await startCluster(0);
   const aged = await startCluster(Number(values.removals));

@@ -69,8 +69,7 @@ export class Subject {
     const profiler = ['env', `NODE_OPTIONS=--import=${PROFILER}`, `BENCH_PROFILE=${this.#profileFile}`];
     this.daemon = host.startDaemon({
       join: [],
-      // --open silences the warning of the moments before the join.
-      args: ['--fast-path', 'on', '--open'],
+      args: ['--fast-path', 'on'],
       program: options.program,
       wrapper: options.profileDirectory === undefined ? [] : profiler,
     });

@@ -57,14 +57,14 @@ const peer = (id: string, title: string, setting: Setting): Peer => ({
   up: (bed) => upOverlayd(bed, setting),
 });
 
-export const overlaydBatchPeer = peer('overlayd-batch', 'overlayd --io batch', { io: 'batch' });
+export const overlaydBatchPeer = peer('overlayd-batch', 'overlayd --io batch, unencrypted', { io: 'batch' });
 /** Without io_uring. */
-export const overlaydReadPeer = peer('overlayd-read', 'overlayd --io read', { io: 'read' });
+export const overlaydReadPeer = peer('overlayd-read', 'overlayd --io read, unencrypted', { io: 'read' });
 export const overlaydEncryptedPeer = peer('overlayd-sealed', 'overlayd, encrypted', {
   io: 'batch',
   isEncrypted: true,
 });
-export const overlaydDgramPeer = peer('overlayd-dgram', 'overlayd --io dgram', { io: 'dgram' });
+export const overlaydDgramPeer = peer('overlayd-dgram', 'overlayd --io dgram, unencrypted', { io: 'dgram' });
 
 export const overlaydOfBuild = (main: string, isEncrypted = false): Peer =>
   peer(main, main, { io: 'batch', main, isEncrypted });
@@ -180,7 +180,7 @@ function startDaemon(
   side: Side,
   scratch: string,
   more: Record<string, string>,
-  { kubernetes, isBehindRouter = false }: Setting,
+  { kubernetes, isBehindRouter = false, isEncrypted = false }: Setting,
 ): Service {
   const options = {
     // This machine's own configuration file must not apply.
@@ -194,7 +194,8 @@ function startDaemon(
     '--docker-socket': 'none',
     ...(side === 1 && kubernetes === undefined && !isBehindRouter && { '--join': bed.underlay[0] }),
   };
-  const argv = [...program, 'run', ...Object.entries(options).flat()];
+  const isOpen = kubernetes === undefined && !isBehindRouter && !isEncrypted;
+  const argv = [...program, 'run', ...Object.entries(options).flat(), ...(isOpen ? ['--open'] : [])];
   if (kubernetes === undefined) return bed.start(side, argv);
   const { host, port, accountDir } = kubernetes;
   const variables = [

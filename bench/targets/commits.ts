@@ -26,10 +26,10 @@ const APPLICATIONS: Targets = {
   'bulk-tcp8': 0.9,
 };
 const GROUPS: readonly (readonly [id: string, title: string, PathId, Mode, Targets])[] = [
-  ['hosts', 'Between hosts', 'hosts', 'on', NOT_SLOWER],
+  ['hosts', 'Between hosts, unencrypted', 'hosts', 'on', NOT_SLOWER],
   ['same-host', 'Same host', 'same-host', 'on', NOT_SLOWER],
   ['outbound', 'Outbound', 'outbound', 'on', NOT_SLOWER],
-  ['off', 'Between hosts, `--fast-path off`', 'hosts', 'off', NOT_SLOWER],
+  ['off', 'Between hosts, unencrypted, `--fast-path off`', 'hosts', 'off', NOT_SLOWER],
   ['encrypted', 'Between hosts, encrypted', 'hosts', 'encrypted', { ...NOT_SLOWER, ...APPLICATIONS }],
 ];
 

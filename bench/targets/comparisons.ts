@@ -41,17 +41,29 @@ const NEAR_OPEN: Targets = { tcp1: 0.95, connects: 0.9 };
 
 export const COMPARISONS: readonly Comparison[] = [
   ...group(
-    { id: 'hosts', title: 'Between hosts', path: 'hosts', subject: fastPathOn, reference: dockerOverlay },
+    {
+      id: 'hosts',
+      title: 'Between hosts, unencrypted',
+      path: 'hosts',
+      subject: fastPathOn,
+      reference: dockerOverlay,
+    },
     { tcp1: 1, tcp4: 1, rtt: 1, connects: 0.9, udp: 'none' },
   ),
   ...group(
-    { id: 'apps', title: 'Between hosts', path: 'hosts', subject: fastPathOn, reference: dockerOverlay },
+    {
+      id: 'apps',
+      title: 'Between hosts, unencrypted',
+      path: 'hosts',
+      subject: fastPathOn,
+      reference: dockerOverlay,
+    },
     { redis1: 0.95, redis50: 0.95, nginx: 0.95, 'bulk-p50': 'none', 'bulk-p99': 'none' },
   ),
   ...group(
     {
       id: 'service',
-      title: 'Between hosts',
+      title: 'Between hosts, unencrypted',
       path: 'hosts',
       subject: SETUPS.virtualIp,
       reference: SETUPS.dnat,
@@ -63,7 +75,7 @@ export const COMPARISONS: readonly Comparison[] = [
   ...group(
     {
       id: 'service',
-      title: 'Between hosts',
+      title: 'Between hosts, unencrypted',
       path: 'hosts',
       subject: { ...SETUPS.virtualIp },
       reference: { ...SETUPS.dnat },
@@ -73,7 +85,7 @@ export const COMPARISONS: readonly Comparison[] = [
   ...group(
     {
       id: 'gro',
-      title: 'Between hosts, 1,500-byte frames',
+      title: 'Between hosts, unencrypted, 1,500-byte frames',
       path: 'hosts',
       subject: SETUPS.fastPathOnGro,
       reference: dockerOverlayGro,
@@ -116,13 +128,19 @@ export const COMPARISONS: readonly Comparison[] = [
     { tcp1: 0.8 },
   ),
   ...group(
-    { id: 'user-space', title: 'Between hosts', path: 'hosts', subject: fastPathOn, reference: fastPathOff },
+    {
+      id: 'user-space',
+      title: 'Between hosts, unencrypted',
+      path: 'hosts',
+      subject: fastPathOn,
+      reference: fastPathOff,
+    },
     { udp: 'none' },
   ),
   ...group(
     {
       id: 'off-kernel',
-      title: 'Between hosts, without the fast path',
+      title: 'Between hosts, unencrypted, without the fast path',
       path: 'hosts',
       subject: fastPathOff,
       reference: dockerOverlay,
@@ -158,7 +176,7 @@ export const COMPARISONS: readonly Comparison[] = [
     { tcp1: 0.95 },
   ),
   ...group(
-    { id: 'egress', title: 'Via an egress host', subject: SETUPS.egress, ...EGRESS },
+    { id: 'egress', title: 'Via an egress host, unencrypted', subject: SETUPS.egress, ...EGRESS },
     { tcp1: 0.8, download: 0.8, connects: 0.85 },
   ),
   ...group(
@@ -170,7 +188,10 @@ export const COMPARISONS: readonly Comparison[] = [
     },
     { tcp1: 'none', download: 'none', connects: 'none' },
   ),
-  ...group({ id: 'policy', title: 'Between hosts, policy `deny`', path: 'hosts', ...POLICY }, NEAR_OPEN),
+  ...group(
+    { id: 'policy', title: 'Between hosts, unencrypted, policy `deny`', path: 'hosts', ...POLICY },
+    NEAR_OPEN,
+  ),
   ...group(
     { id: 'policy-local', title: 'Same host, policy `deny`', path: 'same-host', ...POLICY },
     NEAR_OPEN,

@@ -44,7 +44,7 @@ export async function addDriverNetwork(bed: HostPair, setting: DriverSetting): P
     return configureContainer(netns, `${address}/${prefix}`, gateway);
   };
   try {
-    const options = setting.isEncrypted === true ? { encrypted: 'true' } : {};
+    const options = { encrypted: String(setting.isEncrypted === true) };
     for (const speaker of speakers) await speaker.createNetwork(NETWORK.name, NETWORK.subnet, options);
     const [client, neighbour] = [await add(0, 'c0'), await add(0, 'c1')];
     return { client, neighbour, remote: await add(1, 'c2'), remoteNeighbour: await add(1, 'c3') };

@@ -34,7 +34,7 @@ const COUNTED_WITHIN_MS = 1_200;
 export async function addEgressNetwork(bed: HostPair, isEncrypted: boolean): Promise<EgressPath> {
   const outside = addOutsideMachine(bed, 1);
   const { command } = await upOverlayd(bed, { io: 'batch', fastPath: 'on', isEncrypted });
-  const options = ['--opt', `egress-via=internet@${bed.names[1]}`, ...(isEncrypted ? ['--encrypted'] : [])];
+  const options = ['--opt', `egress-via=internet@${bed.names[1]}`, '--opt', `encrypted=${isEncrypted}`];
   await command(0, ['networks', 'create', NETWORK.name, '--subnet', NETWORK.subnet, ...options]);
   const netns = await addSandbox(bed, 'c0');
   const output = await command(0, ['attach', NETWORK.name, '--netns', `/run/netns/${netns}`, '-o', 'json']);

@@ -28,7 +28,8 @@ export async function addPolicyNetwork(
   mode: 'deny' | 'off',
 ): Promise<Omit<DriverContainers, 'remoteNeighbour'>> {
   const { command } = await upOverlayd(bed, { io: 'batch', fastPath: 'on' });
-  await command(0, ['networks', 'create', NETWORK, '--subnet', '10.98.0.0/16', '--opt', `policy=${mode}`]);
+  const options = ['--opt', 'encrypted=false', '--opt', `policy=${mode}`];
+  await command(0, ['networks', 'create', NETWORK, '--subnet', '10.98.0.0/16', ...options]);
   await until('the second host knows the network', KNOWN_WITHIN_MS, async () =>
     (await command(1, ['networks', 'ls'])).includes(NETWORK),
   );

@@ -24,15 +24,15 @@ interface Row {
   readonly run: TargetsResult;
 }
 
-/** The README's rows, in which a higher ratio is always better. */
+/** The README's rows, beginning with the default settings. A higher ratio is always better. */
 const HEADLINES = [
-  'hosts/tcp1',
-  'apps/nginx',
-  'service/vip-connects',
   'encrypted-gro/tcp1',
   'encrypted-wireguard/tcp1',
   'apps-encrypted/nginx',
   'apps-wireguard/nginx',
+  'hosts/tcp1',
+  'apps/nginx',
+  'service/vip-connects',
 ];
 /** The rows of the page of benchmarks. The other comparisons serve the development of overlayd. */
 export const PUBLISHED: readonly string[] = [
@@ -116,7 +116,7 @@ export function withFigures(page: string, runs: readonly TargetsResult[]): strin
 /** Replaces the README's table of speed. */
 export function withHeadlines(readme: string, runs: readonly TargetsResult[]): string {
   if (!TABLE.test(readme)) throw new BenchError('the README lacks the table "Path"');
-  const rows = measured(runs, HEADLINES).map(({ comparison, figure }) => [
+  const rows = HEADLINES.flatMap((id) => measured(runs, [id])).map(({ comparison, figure }) => [
     comparison.title,
     comparison.load.title,
     `${figure.ratio!.median.toFixed(2)} ×`,

@@ -15,7 +15,15 @@ const KNOWN_WITHIN_MS = 30_000;
 /** Returns the client and the backend. */
 export async function addServiceNetwork(bed: HostPair): Promise<[Endpoint, Endpoint]> {
   const { command } = await upOverlayd(bed, { io: 'batch', fastPath: 'on' });
-  await command(0, ['networks', 'create', NETWORK.name, '--subnet', NETWORK.subnet]);
+  await command(0, [
+    'networks',
+    'create',
+    NETWORK.name,
+    '--subnet',
+    NETWORK.subnet,
+    '--opt',
+    'encrypted=false',
+  ]);
   await until('the second host knows the network', KNOWN_WITHIN_MS, async () =>
     (await command(1, ['networks', 'ls'])).includes(NETWORK.name),
   );
