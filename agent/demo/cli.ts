@@ -3,7 +3,7 @@ import { InvalidArgumentError } from 'commander';
 import type { Command } from 'commander';
 import { verb } from '../platform/cli/client-command.ts';
 import type { CliContext } from '../platform/cli/context.ts';
-import { unencryptedOption } from '../platform/cli/unencrypted.ts';
+import { unencryptedOption, withEncryption } from '../platform/cli/unencrypted.ts';
 
 export function demoCommand(context: CliContext): Command {
   return verb(
@@ -15,9 +15,12 @@ export function demoCommand(context: CliContext): Command {
     .option('--encrypted', 'show the names, the service and the crash on the encrypted network', true)
     .addOption(unencryptedOption('show them on the unencrypted one'))
     .option('--services', 'demonstrate a mesh port, while containers and hosts fail', false)
-    .action(async (options: { hosts: number; encrypted: boolean; services: boolean }) => {
+    .action(async (options: { hosts: number; encrypted: boolean; unencrypted?: true; services: boolean }) => {
       const { runDemo } = await import('./demo.ts');
-      context.exitCode = await runDemo({ ...options, out: (line) => context.out(`${line}\n`) });
+      context.exitCode = await runDemo({
+        ...withEncryption(options),
+        out: (line) => context.out(`${line}\n`),
+      });
     });
 }
 

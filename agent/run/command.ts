@@ -7,7 +7,7 @@ import { OPTIONS } from '../platform/config/options.ts';
 import { REMOVED_SETTINGS } from '../platform/config/removed.ts';
 import { verb } from '../platform/cli/client-command.ts';
 import type { CliContext } from '../platform/cli/context.ts';
-import { unencryptedOption } from '../platform/cli/unencrypted.ts';
+import { unencryptedOption, withEncryption } from '../platform/cli/unencrypted.ts';
 
 const SPEC_HELP = `
 SPEC = name=NAME,vni=N[,subnet=CIDR]...[,gateway=IP]...
@@ -46,22 +46,17 @@ export function runCommand(context: CliContext): Command {
     keyOfAttribute.set(option.attributeName(), key);
     run.addOption(option);
   }
-  return run
-    .addHelpText('after', SPEC_HELP)
-    .action(async ({ config, unencrypted: _, ...values }: RunOptions) => {
-      const flags: FlagValues = Object.fromEntries(
-        Object.entries(values).map(([attribute, value]) => [
-          keyOfAttribute.get(attribute) ?? attribute,
-          value,
-        ]),
-      );
-      // The daemon is imported on demand, because client commands need neither FFI nor the data path.
-      const { serve } = await import('./serve.ts');
-      context.exitCode = await serve(
-        { flags, environment: context.environment, configFile: config },
-        context,
-      );
-    });
+  return run.addHelpText('after', SPEC_HELP).action(async ({ config, ...values }: RunOptions) => {
+    const flags: FlagValues = Object.fromEntries(
+      Object.entries(withEncryption<FlagValues>(values)).map(([attribute, value]) => [
+        keyOfAttribute.get(attribute) ?? attribute,
+        value,
+      ]),
+    );
+    // The daemon is imported on demand, because client commands need neither FFI nor the data path.
+    const { serve } = await import('./serve.ts');
+    context.exitCode = await serve({ flags, environment: context.environment, configFile: config }, context);
+  });
 }
 
 type RunOptions = { readonly config?: string } & FlagValues;

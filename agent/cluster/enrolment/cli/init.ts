@@ -4,7 +4,7 @@ import { OverlaydError } from '../../../platform/base/errors.ts';
 import { clientVerb } from '../../../platform/cli/client-command.ts';
 import type { CliContext } from '../../../platform/cli/context.ts';
 import { printJson } from '../../../platform/cli/output.ts';
-import { unencryptedOption } from '../../../platform/cli/unencrypted.ts';
+import { unencryptedOption, withEncryption } from '../../../platform/cli/unencrypted.ts';
 import { clusterApi } from '../api.ts';
 import type { ClusterChange, ClusterInfo, NewInvitation } from '../schemas.ts';
 import { addAdoptOptions, adopt } from './adopt.ts';
@@ -38,7 +38,9 @@ export function initCommand(context: CliContext): Command {
     .addOption(unencryptedOption('encrypt only the networks that ask for it'))
     .addOption(advertiseOption().conflicts('adopt'))
     .addOption(stateDirOption())
-    .action((options: InitOptions) => (options.adopt ? adopt : init)(context, options));
+    .action((options: InitOptions & { unencrypted?: true }) =>
+      (options.adopt ? adopt : init)(context, withEncryption(options)),
+    );
   return addAdoptOptions(command);
 }
 
