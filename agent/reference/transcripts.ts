@@ -44,7 +44,7 @@ overlayd: 1 error, 0 warnings
 
 h1# overlayd explain web db --port 5432
 10.55.0.2 -> 10.55.0.3
-  h1: sends the packet to h2, unencrypted (network blue)
+  h1: sends the packet to h2, encrypted (network blue)
 The packet does not arrive. UDP port 4789 is blocked from h1 to h2.
 Fix: Open UDP 4789 from h1 to h2 in firewalls and security groups.`,
   },
@@ -53,7 +53,7 @@ Fix: Open UDP 4789 from h1 to h2 in firewalls and security groups.`,
       'Here the network has the policy mode `deny`, and no rule allows the connection. For a Docker container, the fix names the label `overlayd.allow` instead of `--allow`.',
     text: `h1# overlayd explain web db --port 5432
 10.55.0.2 -> 10.55.0.3
-  h1: sends the packet to h2, unencrypted (network blue)
+  h1: sends the packet to h2, encrypted (network blue)
     web may send: web has no egress rules
   h2: drops the packet (network blue, counted as policy-in)
     db does not accept: no ingress rule of db matches
@@ -65,7 +65,7 @@ for db to the file of "overlayd policy show blue" instead, and apply that.`,
     mishap: 'Here the network works, but the server in `db` listens only on its loopback address:',
     text: `h1# overlayd explain web db --port 5432
 10.55.0.2 -> 10.55.0.3
-  h1: sends the packet to h2, unencrypted (network blue)
+  h1: sends the packet to h2, encrypted (network blue)
   h2: delivers the packet to db (network blue)
 The packet arrives. db listens on TCP port 5432 only at 127.0.0.1, not at 10.55.0.3.
 Fix: Make the program listen on 0.0.0.0.`,
@@ -85,7 +85,7 @@ If a connection fails, trace it with "overlayd explain FROM TO --port PORT".`,
     mishap: 'In this example, the daemon of h2 has crashed, and was not restarted:',
     text: `h1# overlayd explain web db --port 5432
 10.55.0.2 -> 10.55.0.3
-  h1: sends the packet to h2, unencrypted (network blue)
+  h1: sends the packet to h2, encrypted (network blue)
 The packet does not arrive. h2 is down since 2027-01-05T16:12:01Z.
 Fix: Start h2 and its overlayd service. If the host is permanently gone, remove it with
 "overlayd peers rm h2".

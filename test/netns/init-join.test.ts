@@ -197,7 +197,7 @@ netnsTest('run --init prints a token on a terminal, and nowhere else', ['script'
   t.match(await command(hb, ['leave', '--forget']), { status: 0 });
   b = await startAlone(daemons, hb, [], { wrapper: ['env', `OVERLAYD_JOIN=${token}`] });
   await allKnown(b, 2);
-  t.match(await clusterOf(b), { id: (await clusterOf(a)).id, encryptedByDefault: false });
-  const network = await b.json('networks', 'create', 'blue', '--opt', 'encrypted');
+  t.match(await clusterOf(b), { id: (await clusterOf(a)).id, encryptedByDefault: true });
+  const network = await b.json('networks', 'create', 'blue');
   t.match(network, { encrypted: true }, 'encryption needs no further set-up');
 });

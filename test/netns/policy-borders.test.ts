@@ -69,6 +69,14 @@ function giveAddresses(
   }
 }
 
+function reports(daemon: Daemon, what: RegExp): Promise<unknown> {
+  return until(`the doctor reports ${what.source}`, WAIT_MS, async () =>
+    (await apiOf(daemon).ask(doctorApi.findings)).some(
+      (each) => each.check === 'policy' && what.test(each.what),
+    ),
+  );
+}
+
 netnsTest('policy at the borders of a network', ['iptables', 'socat', 'curl'], async (t) => {
   const { testbed, daemons } = await startPolicyBed(t, 2);
   const [one, two] = daemons as [Daemon, Daemon];
@@ -79,12 +87,6 @@ netnsTest('policy at the borders of a network', ['iptables', 'socat', 'curl'], a
   for (const [index, name] of ['front', 'back', 'side'].entries())
     await createPoliced(one, name, 81 + index, 'deny', ['routed']);
   await createPoliced(one, 'edge', 84, 'deny', ['mesh']);
-  const reports = (daemon: Daemon, what: RegExp): Promise<unknown> =>
-    until(`the doctor reports ${what.source}`, WAIT_MS, async () =>
-      (await apiOf(daemon).ask(doctorApi.findings)).some(
-        (each) => each.check === 'policy' && what.test(each.what),
-      ),
-    );
 
   await t.test('a bad rule fails the attach, and leaves nothing', async (sub) => {
     const place = addNamespace(one.host, 'bad');
@@ -228,7 +230,6 @@ netnsTest('policy at the borders of a network', ['iptables', 'socat', 'curl'], a
     await reports(one, /no ingress rule of container "shut" opens its published ports 8081\/tcp/);
     await attach(one, 'edge', '--name', 'admin', '--allow', 'host:80', '-p', '8082:80');
     await reports(one, /"admin" allows "host" but not "outside" on the mesh ports 8082\/tcp/);
-    await reports(one, /any machine can join this open cluster/);
 
     await one.json('networks', 'create', 'plain', '--subnet', '10.86.0.0/16');
     const netns = (place: Container): string[] => ['--netns', `/run/netns/${place.namespace}`];
@@ -354,4 +355,11 @@ netnsTest('policy at the borders of a network', ['iptables', 'socat', 'curl'], a
     }
     sub.match(await one.client('explain', 'caller', 'nowhere', '--port', '80'), { status: 5 });
   });
+});
+
+netnsTest('the doctor reports that an open cluster bypasses policy', ['iptables'], async (t) => {
+  const [daemon] = (await startPolicyBed(t, 1, { cluster: 'open' })).daemons as [Daemon];
+  await daemon.json('networks', 'create', 'edge', '--policy', 'deny');
+  await attach(daemon, 'edge', '--name', 'web');
+  await t.resolves(reports(daemon, /any machine can join this open cluster/));
 });

@@ -185,7 +185,11 @@ async function checkThirdHost(t: Test, { testbed, daemons, start }: PolicyBed, d
   const subnets = ['--subnet', '10.87.0.0/16', '--subnet', 'fd87::/64'];
   await a.json('networks', 'create', 'red', '--vni', '77', ...subnets, '--opt', 'policy=labels');
   const server = await attach(a, 'open', 'red', { ips: ['10.87.0.5'] });
-  const c = await start(testbed.addHost(), {
+  // The admission would refuse this configuration.
+  const member = await start(testbed.addHost());
+  await member.ready(2);
+  await member.stop();
+  const c = await start(member.host, {
     args: ['--network', 'name=red,vni=77,subnet=10.87.0.0/16,tap=tap0'],
   });
   await c.ready(2);

@@ -165,7 +165,7 @@ netnsTest('a veth endpoint works like a TAP, and keeps the host apart', PROGRAMS
   t.match(link, /\bveth\b/);
   t.match(
     link,
-    /mtu 1450 .* link\/ether 02:42:0a:37:.* gso_max_segs 44 /s,
+    /mtu 1418 .* link\/ether 02:42:0a:37:.* gso_max_segs 44 /s,
     'with the MTU, MAC and GSO limit',
   );
   t.match(link, `alias overlayd:${one.tap}`);
@@ -243,7 +243,7 @@ netnsTest('TAP and veth endpoints work together, whatever the next run can do', 
   await scene.startDaemon('local', WITHOUT_BPF);
   await t.resolves(stream.advance(20), 'the connection survives a run without CAP_BPF and CAP_SYS_ADMIN');
   await reaches(t, two.place, one.ips[1]!, 'and new traffic passes the packet core');
-  t.match(scene.daemon.log(), `${one.tap}: MTU stays 1450 instead of 1350`);
+  t.match(scene.daemon.log(), `${one.tap}: MTU stays 1418 instead of 1318`);
 
   await scene.daemon.stop('SIGKILL');
   await scene.startDaemon('local', [], '--remove-taps-on-exit');
