@@ -1,5 +1,6 @@
 /** A container of the default demo, and its TCP client. */
 import type { Daemon, Namespace } from './hosts.ts';
+import { NODE } from './process.ts';
 
 export interface Network {
   readonly name: string;
@@ -23,5 +24,5 @@ const CLIENT = `const [, address, count, text] = process.argv;
   ask(Number(count))`;
 
 export function clientCommand(address: string, count: number, text: string): string[] {
-  return [process.execPath, '-e', CLIENT, address, `${count}`, text];
+  return [...NODE, '-e', CLIENT, address, `${count}`, text];
 }

@@ -187,6 +187,9 @@ export async function until<T>(
   }
 }
 
+/** Starts a script of the demo. */
+export const NODE: readonly string[] = [process.execPath, '--disable-sigusr1'];
+
 /**
  * With a parent-death signal. setpriv, env and nsenter all exec, so the pid stays that of the command itself.
  * NODE_OPTIONS, which test runners set, must not reach the daemons; it is taken away by `env`, since runners

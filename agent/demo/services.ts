@@ -5,7 +5,7 @@
 import { sortBy } from '../platform/base/sort-by.ts';
 import type { Service } from '../overlay/services/schemas.ts';
 import type { Container, Daemon, Host } from './hosts.ts';
-import { until } from './process.ts';
+import { NODE, until } from './process.ts';
 import type { Background } from './process.ts';
 import type { Testbed } from './testbed.ts';
 
@@ -86,7 +86,7 @@ async function addMember(daemon: Daemon): Promise<Member> {
   });
   const container = host.addContainer({ parent: tap, ipv4: `10.60.1.${host.number}` });
   container.ip('route', 'add', 'default', 'via', GATEWAY);
-  const server = container.spawn([process.execPath, '-e', SERVER, container.name]);
+  const server = container.spawn([...NODE, '-e', SERVER, container.name]);
   await until(`${container.name} accepts connections`, LIMIT_MS, () => server.log().includes('ready'));
   await until(`${container.name} reaches its gateway`, LIMIT_MS, async () => {
     return (await container.exec(['ping', '-c1', '-W1', GATEWAY])).status === 0;
@@ -106,7 +106,7 @@ async function succeed(daemon: Daemon, ...args: readonly string[]): Promise<void
 /** How often each answered, with the client that it saw. */
 async function ask(outside: Host, host: Host): Promise<Map<string, number>> {
   const url = `http://${host.ipv4}:${PORT}/`;
-  const { stdout } = await outside.exec([process.execPath, '-e', CLIENT, url, `${REQUESTS}`], 6 * LIMIT_MS);
+  const { stdout } = await outside.exec([...NODE, '-e', CLIENT, url, `${REQUESTS}`], 6 * LIMIT_MS);
   const counts = new Map<string, number>();
   for (const line of stdout.trim().split('\n')) counts.set(line, (counts.get(line) ?? 0) + 1);
   return counts;

@@ -15,7 +15,7 @@ import { clientCommand } from './container.ts';
 import type { Container, Network } from './container.ts';
 import type { Daemon } from './hosts.ts';
 import { Namespace } from './hosts.ts';
-import { sleep, until } from './process.ts';
+import { NODE, sleep, until } from './process.ts';
 import type { Testbed } from './testbed.ts';
 
 const UNENCRYPTED: Network = { name: 'grey', isEncrypted: false };
@@ -140,7 +140,7 @@ class Tour {
 
   async #addServer(daemon: Daemon, network: Network, name: string, ...flags: string[]): Promise<Container> {
     const container = await this.#attach(daemon, network, name, ...flags);
-    const server = container.namespace.spawn([process.execPath, '-e', SERVER, name]);
+    const server = container.namespace.spawn([...NODE, '-e', SERVER, name]);
     await until(`${name} accepts connections`, LIMIT_MS, () => server.log().includes('ready'));
     return container;
   }
@@ -195,7 +195,7 @@ class Tour {
 
   async #showCrash(client: Container, { daemon, address }: Container): Promise<boolean> {
     const { out } = this.#options;
-    const holder = client.namespace.spawn([process.execPath, '-e', HOLDER, address]);
+    const holder = client.namespace.spawn([...NODE, '-e', HOLDER, address]);
     const delays = (): number[] => (holder.log().match(/^\d+$/gm) ?? []).map(Number);
     const untilResponses = (count: number): Promise<boolean> =>
       until('the connection carries messages', LIMIT_MS, () => !holder.running || delays().length >= count);
@@ -228,10 +228,7 @@ class Tour {
   #resolve({ namespace, daemon, dnsServer }: Container, name: string): Promise<string> {
     return until(`${name} has an address`, LIMIT_MS, async () => {
       if (dnsServer !== undefined)
-        return (
-          (await namespace.exec([process.execPath, '-e', RESOLVER, dnsServer, name])).stdout.trim() ||
-          undefined
-        );
+        return (await namespace.exec([...NODE, '-e', RESOLVER, dnsServer, name])).stdout.trim() || undefined;
       const found = (await daemon.json<Service[]>('services')).find((service) => service.name === name);
       return found?.addresses?.[0] ?? found?.members[0]?.addresses[0];
     });

@@ -3,7 +3,7 @@ import { fileURLToPath } from 'node:url';
 import { OverlaydError } from '../platform/base/errors.ts';
 import { PROGRAM_ROOT } from '../platform/base/program-root.ts';
 import type { Background } from './process.ts';
-import { PATIENCE, until } from './process.ts';
+import { NODE, PATIENCE, until } from './process.ts';
 
 const CHILD = fileURLToPath(new URL('build/agent/demo/transfer-child.js', PROGRAM_ROOT));
 
@@ -37,11 +37,11 @@ export async function transfer(
 ): Promise<{ sent: TransferReport; received: TransferReport }> {
   const port = `${TRANSFER_PORT}`;
   const hash = options.hash === true ? ['hash'] : [];
-  const sink = to.spawn([process.execPath, CHILD, `${IDLE_MS}`, 'sink', address, port, ...hash]);
+  const sink = to.spawn([...NODE, CHILD, `${IDLE_MS}`, 'sink', address, port, ...hash]);
   try {
     await until(`${to.name} listens`, 10_000, () => sink.log().includes('listening') || !sink.running);
     const source = from.spawn([
-      process.execPath,
+      ...NODE,
       CHILD,
       `${IDLE_MS}`,
       'source',
