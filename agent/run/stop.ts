@@ -64,7 +64,7 @@ async function stopAfterFailure({ daemon, log }: Running, failure: Error): Promi
   if (isRestart) log.info({}, 'restarting without the cluster membership');
   else log.error({ err: failure }, 'stopping after a fatal error');
 
-  const removeTaps = isRestart ? failure.removesTaps : daemon.config().removeTapsOnExit;
+  const removeTaps = !isRestart && daemon.config().removeTapsOnExit;
   const hasStopped = await stopInTime(daemon.stop({ removeTaps }), log);
   return isRestart && hasStopped ? 'restart' : EXIT.failed;
 }

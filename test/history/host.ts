@@ -136,7 +136,7 @@ export class Host {
   async #serve(): Promise<void> {
     const failure = await (this.daemon = await this.#open()).failed;
     if (!(failure instanceof this.program.RestartRequest)) throw failure;
-    await this.#close(failure.removesTaps);
+    await this.#close(false);
     this.start();
   }
 

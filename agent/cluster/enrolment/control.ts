@@ -270,10 +270,7 @@ export class ClusterControl implements ClusterCommands {
     checkNotLastAdministrator(this.#parts.node.members(), this.#parts.keyHex);
   }
 
-  /**
-   * With a token, this host joins again with a new key. It first detaches its containers, unless it
-   * `isReturning` after a removal in its absence.
-   */
+  /** With a token, this host joins again with a new key. It `isReturning` after a removal in its absence. */
   async forget(token?: string, isReturning = false): Promise<void> {
     const { file, node, gossip, restart } = this.#parts;
     this.#checkIdle();
@@ -291,7 +288,7 @@ export class ClusterControl implements ClusterCommands {
     await gossip.leave();
 
     // The response is sent first.
-    setImmediate(restart, new RestartRequest(token !== undefined && !isReturning));
+    setImmediate(restart, new RestartRequest());
   }
 
   handleEvent(event: EnrolmentEvent): void {

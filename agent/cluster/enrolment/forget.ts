@@ -23,15 +23,7 @@ const FILES = [
 ];
 
 /** Ends a run of the daemon so that the next one starts without the membership. It is not a failure. */
-export class RestartRequest extends Error {
-  /** The containers lose their interfaces, because their addresses no longer belong to this host. */
-  readonly removesTaps: boolean;
-
-  constructor(removesTaps: boolean) {
-    super();
-    this.removesTaps = removesTaps;
-  }
-}
+export class RestartRequest extends Error {}
 
 /**
  * Call only while no daemon uses these files. The next start completes an interrupted call, and joins with
