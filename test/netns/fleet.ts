@@ -28,14 +28,16 @@ export class Fleet {
     this.#options = options;
   }
 
-  /** Creates a cluster of one host, with the network "blue". */
+  /** Creates a cluster of one host, with the unencrypted network "blue". */
   static async open(testbed: Testbed, options: DaemonOptions = {}): Promise<Fleet> {
     // At nice 0, the daemons would raise their priority and starve the test.
     setPriority(1);
     const fleet = new Fleet(testbed, options);
     const first = await fleet.#start(testbed.addHost());
     await apiOf(first).ask(clusterApi.init, { body: {} });
-    await apiOf(first).ask(networksApi.create, { body: { name: 'blue', subnets: ['10.44.0.0/16'] } });
+    await apiOf(first).ask(networksApi.create, {
+      body: { name: 'blue', subnets: ['10.44.0.0/16'], encrypted: false },
+    });
     fleet.#token = (await invite(first, { reusable: true, admin: true, ttlSeconds: 7_200 })).token;
     fleet.daemons.push(first);
     return fleet;
