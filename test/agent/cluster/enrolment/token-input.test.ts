@@ -148,7 +148,7 @@ void tap.test('options that contradict each other', async (t) => {
   t.match((await errorOf({ join: [TOKEN], init: true })).message, /^--init: /);
   t.match((await errorOf({ encrypted: true })).message, /an option of init/);
   const networks = ['name=secret,vni=7,encrypted'];
-  t.equal((await errorOf({ networks })).code, 'OVL_KEYRING_MISSING');
+  t.equal((await errorOf({ networks, open: true })).code, 'OVL_KEYRING_MISSING');
   await t.resolves(load({ networks, init: true }));
   await t.resolves(load({ networks, 'state-dir': t.testdir({ 'cluster.json': '{"version":1}' }) }));
 });
