@@ -136,6 +136,7 @@ void tap.test('the daemon finds the content of the old files in the journal', as
   const files = filesOf(stateDir);
   t.strictSame(lines, []);
   t.strictSame(Object.keys(files).sort(), [
+    'configured-encryption.json',
     'containers.json',
     'docker.jsonl',
     'epoch',
