@@ -25,7 +25,7 @@ networks:
 `;
 
 dockerTest('Docker creates encrypted networks, and keeps unencrypted ones as they are', async (t) => {
-  const hosts = await DriverHosts.start(t, { hosts: 2, isClosed: true });
+  const hosts = await DriverHosts.start(t, { hosts: 2 });
   const [a, b] = hosts.engines as [Engine, Engine];
   const daemon = hosts.daemon(0);
   const show = (name: string) => apiOf(daemon).ask(networksApi.show, { parameters: { name } });

@@ -73,7 +73,7 @@ export class Host {
 
   /** Like SIGTERM. */
   stop(): void {
-    this.#spawn(() => this.#close(false));
+    this.#spawn(() => this.#close());
   }
 
   /** Like SIGKILL. The containers keep their interfaces. */
@@ -136,15 +136,14 @@ export class Host {
   async #serve(): Promise<void> {
     const failure = await (this.daemon = await this.#open()).failed;
     if (!(failure instanceof this.program.RestartRequest)) throw failure;
-    await this.#close(false);
+    await this.#close();
     this.start();
   }
 
-  async #close(removeTaps: boolean): Promise<void> {
+  async #close(): Promise<void> {
     const { daemon } = this;
     this.daemon = undefined;
-    await daemon?.features.close({ removeTaps });
-    if (removeTaps) this.machine.interfaces.clear();
+    await daemon?.features.close({ removeTaps: false });
     this.kill();
   }
 
