@@ -23,7 +23,7 @@ netnsTest('the pod network', ['ping', 'sysctl', 'iptables'], async (t) => {
   };
   const pods = (): Promise<NetworkDetail> => daemon.json('networks', 'inspect', 'pods');
   const recreate = async (fix: Fix): Promise<void> => {
-    await fix.typeAll();
+    await fix.type(/networks rm/);
     await fix.do(/delete all pods/, pod.remove);
     pod = await nodes.addPod(daemon);
   };
@@ -46,7 +46,8 @@ netnsTest('the pod network', ['ping', 'sysctl', 'iptables'], async (t) => {
       check: 'kubernetes',
       what: /is encrypted, but the manifest/,
       works: async () => !(await pods()).encrypted && pings(host, pod.ip),
-      follow: recreate,
+      follow: (fix) => recreate(fix).then(() => fix.type(/--confirm/)),
+      lifts: ['pods is encrypted'],
     });
   });
 

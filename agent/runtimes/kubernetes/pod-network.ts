@@ -129,7 +129,7 @@ export class PodNetwork {
       add(
         'is encrypted',
         'turns encryption off',
-        `Remove the setting from the manifest, or recreate the network. ${RECREATE_POD_NETWORK}`,
+        `Remove the setting from the manifest, or recreate the network without encryption. ${RECREATE_POD_NETWORK} Finally, run "overlayd networks update ${POD_NETWORK} --confirm".`,
       );
     const subnets = this.#subnets();
     if (wanted !== undefined && wanted.toSorted().join() !== subnets.toSorted().join())
