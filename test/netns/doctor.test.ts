@@ -92,7 +92,7 @@ netnsTest('why a host that is reached does not let this one join', [], async (t)
     const host = testbed.addHost();
     const keyring = join(host.scratch, 'keyring');
     if (key !== undefined) writeFileSync(keyring, `${key}\n`, { mode: 0o600 });
-    daemons.push(host.startDaemon({ args: flag === undefined ? [] : [flag, keyring] }));
+    daemons.push(host.startDaemon({ open: false, args: flag === undefined ? ['--open'] : [flag, keyring] }));
   }
   const [, clear, other] = daemons as [Daemon, Daemon, Daemon];
   await says(t, clear, 'seed', /10\.77\.0\.1:7946 closes the connection.*this host has no keyring/);

@@ -91,7 +91,7 @@ netnsTest("a newcomer's state gives way to the cluster's", ['iptables'], async (
       /addresses of network "overlay"[^]*Stop the containers on "blue"[^]*still valid/,
     );
     sub.equal(await stateOfToken(id), 'open');
-    sub.match(await clusterOf(b), { access: 'open', joining: undefined });
+    sub.match(await clusterOf(b), { access: 'alone', joining: undefined });
     sub.equal((await show(b, 'blue')).id, forgotten.id);
 
     for (const attachment of [onBlue, onOverlay]) await detach(b, attachment);

@@ -87,8 +87,8 @@ netnsTest('bad, used, expired and cancelled tokens change nothing', [], async (t
   await t.rejects(invite(a, { reusable: true }), { exitCode: 2, message: /needs --ttl/ });
   await t.rejects(invite(a, { ttlSeconds: 91 * 86_400 }), { exitCode: 2, message: /90d/ });
   await t.rejects(invite(a, { replace: 'nobody' }), { exitCode: 5, message: /nobody/ });
-  t.match(await c.status(), { ready: true, gossipEncryption: { mode: 'off' } });
-  t.strictSame(await clusterOf(c), { access: 'open' });
+  t.match(await c.status(), { ready: true });
+  t.strictSame(await clusterOf(c), { access: 'alone', encryptedByDefault: true });
   t.strictSame(
     readdirSync(stateOf(hc)).filter((name) => name.startsWith('cluster')),
     [],
