@@ -1,6 +1,5 @@
 /** Macvlan containers on tap0 keep working while the default network becomes encrypted. */
 import tap from 'tap';
-import { clusterApi } from '../../agent/cluster/enrolment/api.ts';
 import type { Container, Daemon, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import { CAPTURE_PROGRAMS, Capture } from './capture.ts';
@@ -8,7 +7,7 @@ import { testbedFor } from './cluster.ts';
 import { showsUnencrypted } from './encrypt-in-place.ts';
 import { netnsTest } from './guard.ts';
 import { pings } from './outside.ts';
-import { WAIT_MS, apiOf, command, invite, problemsOf, startAlone, tokenIn } from './tokens.ts';
+import { WAIT_MS, command, invite, problemsOf, startAlone, tokenIn } from './tokens.ts';
 
 tap.setTimeout(600_000);
 
@@ -68,7 +67,7 @@ netnsTest('an update encrypts tap0 under its containers', CAPTURE_PROGRAMS, asyn
   const { testbed, daemons } = testbedFor(t);
   const [a, b]: [Host, Host] = [testbed.addHost(), testbed.addHost()];
   const [first, second] = await Promise.all([startAlone(daemons, a), startAlone(daemons, b)]);
-  await apiOf(first).ask(clusterApi.init, { body: { encrypted: false } });
+  t.has(await command(a, ['init', '--unencrypted']), { status: 0 });
   t.has(await command(b, ['join', (await invite(first)).token]), { status: 0 });
 
   const [client, server] = [a.addContainer(), b.addContainer()];
