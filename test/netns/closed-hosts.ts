@@ -10,7 +10,7 @@ import { keyringApi } from '../../agent/cluster/keyring/api.ts';
 import type { Finding } from '../../agent/platform/base/findings/finding.ts';
 
 export const WAIT_MS = 90_000;
-export const PLAIN = ['--network', 'name=overlay,vni=4096,subnet=10.42.0.0/16,tap=tap0'];
+export const PLAIN = ['--network', 'name=overlay,vni=4096,subnet=10.42.0.0/16,tap=tap0,encrypted=false'];
 export const ENCRYPTED = ['--network', 'name=blue,vni=100,subnet=10.43.0.0/16,tap=tap1,encrypted'];
 
 export const apiOf = (daemon: Daemon): ApiClient => new ApiClient(daemon.socket);

@@ -8,7 +8,7 @@ import type { Daemon, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
 import { isAnswered } from '../netns/answers.ts';
-import { PLAIN, finding, together } from '../netns/closed-hosts.ts';
+import { finding, together } from '../netns/closed-hosts.ts';
 import { allLearnt, testbedFor, unreachable } from '../netns/cluster.ts';
 import { missing, rootTest } from '../netns/guard.ts';
 import { WAIT_MS, invite, problemsOf, startAlone } from '../netns/tokens.ts';
@@ -17,6 +17,7 @@ import { PREVIOUS } from './samples.ts';
 
 tap.setTimeout(900_000);
 
+const NETWORK = ['--network', 'name=overlay,vni=4096,subnet=10.42.0.0/16,tap=tap0'];
 /** 0.7.0 */
 const OLD = '176d79d';
 const problem = testbedProblem()?.message ?? missing(['ping']) ?? buildProblem(OLD) ?? buildProblem(PREVIOUS);
@@ -64,8 +65,8 @@ rootTest('a closed cluster of three releases', problem, async (t) => {
   const { testbed, daemons } = testbedFor(t);
   const [oldRelease, previousRelease] = [{ program: buildRelease(OLD) }, { program: buildRelease(PREVIOUS) }];
   const joinThrough = async (issuer: Daemon, options = {}): Promise<Daemon> =>
-    startAlone(daemons, testbed.addHost(), [...PLAIN, '--join', (await invite(issuer)).token], options);
-  const founder = await startAlone(daemons, testbed.addHost(), [...PLAIN, '--init'], previousRelease);
+    startAlone(daemons, testbed.addHost(), [...NETWORK, '--join', (await invite(issuer)).token], options);
+  const founder = await startAlone(daemons, testbed.addHost(), [...NETWORK, '--init'], previousRelease);
   const old = await joinThrough(founder, oldRelease);
   await together([founder, old]);
   const current = await joinThrough(founder);
@@ -85,14 +86,18 @@ rootTest('a closed cluster of three releases', problem, async (t) => {
   );
   t.equal((await unreachable([atOld!, atCurrent!], 1)).length, 4, 'it has no data path');
 
-  const upgraded = [current, await upgrade(daemons, founder, PLAIN), await upgrade(daemons, previous, PLAIN)];
+  const upgraded = [
+    current,
+    await upgrade(daemons, founder, NETWORK),
+    await upgrade(daemons, previous, NETWORK),
+  ];
   await namesOwnUpgrade(t, old);
   await namesUpgradeOf(t, upgraded[1]!, old);
   await until('the list of peers gives the reason', WAIT_MS, async () =>
     (await upgraded[1]!.peers()).some(({ incompatible }) => incompatible?.includes('0.7.0')),
   );
 
-  await isMended(t, [...upgraded, await upgrade(daemons, old, PLAIN)]);
+  await isMended(t, [...upgraded, await upgrade(daemons, old, NETWORK)]);
   t.ok(await isAnswered(atCurrent!, atOld!.ipv4));
 });
 

@@ -12,7 +12,7 @@ import { netnsTest } from '../netns/guard.ts';
 tap.setTimeout(600_000);
 
 netnsTest('the configuration was copied from another host, with its address', ['ping'], async (t) => {
-  const { testbed, daemons } = await startCluster(t, { hosts: 2 });
+  const { testbed, daemons } = await startCluster(t, { cluster: 'open', hosts: 2 });
   const [one, two] = testbed.hosts as [Host, Host];
   const containers = [one, two].map((host) => host.addContainer());
   const file = join(two.scratch, 'overlayd.yaml');
