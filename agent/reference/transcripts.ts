@@ -85,7 +85,7 @@ If a connection fails, trace it with "overlayd explain FROM TO --port PORT".`,
     mishap: 'In this example, the daemon of h2 has crashed, and was not restarted:',
     text: `h1# overlayd explain web db --port 5432
 10.55.0.2 -> 10.55.0.3
-  h1: sends the packet to h2, encrypted (network blue)
+  h1: drops the packet (network blue, counted as no-session)
 The packet does not arrive. h2 is down since 2027-01-05T16:12:01Z.
 Fix: Start h2 and its overlayd service. If the host is permanently gone, remove it with
 "overlayd peers rm h2".

@@ -11,6 +11,7 @@ import type { Finished } from '../../agent/demo/process.ts';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
 import { testbedFor } from '../netns/cluster.ts';
 import { missing, rootTest } from '../netns/guard.ts';
+import { invite } from '../netns/tokens.ts';
 import { filesAndUnits, kernelObjects } from '../packaging/leftovers.ts';
 import { findProgram } from '../programs.ts';
 import { SystemdHost, systemdProblem } from '../netns/systemd-host.ts';
@@ -80,7 +81,9 @@ rootTest(
     await Promise.all([must('systemctl', 'start', 'docker'), must(INSTALL)]);
     const image = 'tar -C "$(dirname "$1")" -ch busybox | "$0" import - "$2"';
     await must('sh', '-c', image, DOCKER, findProgram('busybox') ?? '', IMAGE);
-    const foreground = `echo $$ >/run/foreground.pid; exec overlayd run --open --join ${other.ipv4}`;
+    await daemons[0]!.ready();
+    const { token } = await invite(daemons[0]!);
+    const foreground = `echo $$ >/run/foreground.pid; exec overlayd run --join ${token}`;
     const terminal = host.spawn(systemd.inside(['sh', '-c', foreground]));
     await joined();
     await must(
@@ -92,7 +95,6 @@ rootTest(
 
     await must('sh', '-c', 'kill -INT "$(cat /run/foreground.pid)"');
     await until('the foreground daemon ends', 30_000, () => !terminal.running);
-    writeFileSync(systemd.path('/etc/overlayd/overlayd.yaml'), `open: true\njoin: [${other.ipv4}]\n`);
     await must('systemctl', 'start', 'overlayd');
     await joined();
     await settlesTo(['systemctl enable overlayd'], 'a unit that is started but not enabled');
@@ -115,7 +117,7 @@ rootTest(
       const configure = (more = ''): void =>
         writeFileSync(
           systemd.path('/etc/overlayd/overlayd.yaml'),
-          `open: true\njoin: [${other.ipv4}]\ndocker-networks: on\n${more}`,
+          `docker-networks: on\n${more}`,
         );
       const uninstall = (): Promise<Finished> => run(systemd.inside(['/opt/overlayd/uninstall']), 180_000);
       const networks = async (): Promise<string[]> =>

@@ -15,12 +15,12 @@ import { PING_WAIT } from '../netns/answers.ts';
 
 /** What a restart may take longer than until the daemon says it is ready. */
 const GAP_MARGIN_S = 5;
-const MTU = 1450;
+const MTU = 1418;
 /** The reconciler lets alone what is younger than a minute. */
 const OLD_S = 120;
-/** What the underlay takes in the end, and VXLAN needs of that. */
+/** What the underlay takes in the end, and VXLAN and encryption need of that. */
 const NARROW = 1400;
-const OVERHEAD = 50;
+const OVERHEAD = 82;
 /** Of the search for what a path takes. */
 const STEP = 8;
 const MEBIBYTE = 1 << 20;
@@ -178,7 +178,7 @@ async function mtuFollows(
     });
     t.ok(mtu <= NARROW - OVERHEAD && mtu > NARROW - OVERHEAD - STEP, `${container.name}: MTU ${mtu}`);
   }
-  t.match(hosts.daemon(0).log(), /MTU of a TAP is lower than 1450/, 'not silently');
+  t.match(hosts.daemon(0).log(), /MTU of a TAP is lower than 1418/, 'not silently');
   for (const [from, to] of [
     [one, two],
     [two, one],

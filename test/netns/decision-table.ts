@@ -294,6 +294,12 @@ export const NETWORKS: readonly Decision[] = [
     holds: async (api) => (await api.ask(networksApi.show, named('blue'))).mesh === true,
   },
   {
+    command: 'networks update with several names',
+    route: networksApi.updateSeveral,
+    run: (api) => api.ask(networksApi.updateSeveral, { body: { networks: ['blue'], update: { routed: true } } }),
+    holds: async (api) => (await api.ask(networksApi.show, named('blue'))).routed === true,
+  },
+  {
     command: 'policy apply',
     route: rulesApi.apply,
     run: (api) =>

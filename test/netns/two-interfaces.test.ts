@@ -117,7 +117,7 @@ netnsTest(
     await seenAt(second, a.name, vpnAddress(a));
     await createNetwork(first, 'blue', 88);
     const { place } = await attach(first, 'one', 'blue');
-    t.match(place.ip('link', 'show', 'eth0'), 'mtu 1370');
+    t.match(place.ip('link', 'show', 'eth0'), 'mtu 1338');
   },
 );
 

@@ -80,8 +80,8 @@ function showsPrinted(
 /** Checks what does not depend on the date. The gossip key does, because the cluster rotates an old one. */
 async function checkMember(t: Test, release: Release, daemon: Daemon): Promise<void> {
   const { cluster, identity } = printed(release, 'status', daemon) as Status;
-  // Only the run that joined reports through which host it did.
-  const expected = { cluster: { ...cluster, joinedThrough: undefined }, identity };
+  // Only the run that joined reports through which host it did. Existing clusters encrypt new networks too.
+  const expected = { cluster: { ...cluster, joinedThrough: undefined, encryptedByDefault: true }, identity };
   await shows(t, `${daemon.host.name}: membership`, () => daemon.status(), expected);
   await showsPrinted(t, release, daemon, 'identities', () => apiOf(daemon).ask(identityApi.list));
   await checkOpened(t, daemon);
