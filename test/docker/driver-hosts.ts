@@ -134,6 +134,14 @@ export class DriverHosts {
     }
   }
 
+  /** Waits until every Docker has the network that `overlayd networks create` has made. */
+  async inDocker(name: string): Promise<void> {
+    for (const engine of this.engines)
+      await until(`Docker on ${engine.host.name} has the network ${name}`, 30_000, async () => {
+        return (await engine.tryDocker('network', 'inspect', name)).status === 0;
+      });
+  }
+
   /** What is left on a host though no container is: interfaces, endpoints, records. */
   async leftovers(index: number): Promise<string[]> {
     const interfaces = endpointInterfaces(this.host(index)).map((name) => `interface ${name}`);

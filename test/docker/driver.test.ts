@@ -1,8 +1,4 @@
 /** overlayd as Docker's network and IPAM driver, real: three engines, three daemons, what users type. */
-import { randomBytes } from 'node:crypto';
-import { mkdtempSync, writeFileSync } from 'node:fs';
-import { tmpdir } from 'node:os';
-import { join } from 'node:path';
 import type { Test } from 'tap';
 import { until } from '../../agent/demo/process.ts';
 import { HAS_VETH } from '../netns/endpoint-interfaces.ts';
@@ -13,14 +9,8 @@ import { ANSWER_SECONDS, PING_DEADLINE, isAnswered, keepNeighbours } from '../ne
 import { soakOk } from '../soak.ts';
 
 const MTU_CLEAR = 1450;
-/** Sealing takes 32 bytes. */
+/** Encryption takes 32 bytes. */
 const MTU_ENCRYPTED = 1418;
-
-function keyring(): string {
-  const file = join(mkdtempSync(join(tmpdir(), 'ovd-key-')), 'keyring');
-  writeFileSync(file, `${randomBytes(32).toString('base64')}\n`, { mode: 0o600 });
-  return file;
-}
 
 /** Two containers on the first host, one on each other. */
 async function runContainers(hosts: DriverHosts, network: string): Promise<DockerContainer[]> {
@@ -75,7 +65,7 @@ async function sameNameSameNetwork(t: Test, hosts: DriverHosts): Promise<DockerC
   t.strictSame(await failures(containers), [], 'ping and HTTP between all, on other hosts and on one');
   const [first] = containers;
   if (first === undefined) throw new Error('a container');
-  t.match(await link(first), new RegExp(`mtu ${MTU_CLEAR} `));
+  t.match(await link(first), new RegExp(`mtu ${MTU_ENCRYPTED} `));
   t.match(first.mac, /^02:42:0a:37/);
   const known = await until('its name is known to the others', 10_000, async () => {
     const rows = (await hosts.daemon(1).fdb()).filter(({ mac }) => mac === first.mac);
@@ -224,15 +214,16 @@ async function connectAndDisconnect(
   await other.engine.docker('network', 'disconnect', 'green', other.name);
 }
 
-async function encrypted(t: Test, hosts: DriverHosts): Promise<void> {
-  await hosts.createNetwork('secret', ['--opt', 'encrypted', '--subnet', '10.58.0.0/24']);
-  const made = await Promise.all([hosts.engine(0).run('s1', 'secret'), hosts.engine(1).run('s2', 'secret')]);
+async function unencrypted(t: Test, hosts: DriverHosts): Promise<void> {
+  await hosts.createNetwork('plain', ['--opt', 'encrypted=false', '--subnet', '10.58.0.0/24']);
+  const made = await Promise.all([hosts.engine(0).run('s1', 'plain'), hosts.engine(1).run('s2', 'plain')]);
   const [from, to] = made;
-  await until('the session stands', 10_000, () => pings(from, to.ipv4));
+  await until('they reach each other', 10_000, () => pings(from, to.ipv4));
   t.strictSame(await failures(made), []);
-  t.match(await link(from), new RegExp(`mtu ${MTU_ENCRYPTED} `), 'room for the seal');
-  const secret = (await hosts.daemon(2).status()).networks.find(({ name }) => name === 'secret');
-  t.match(secret, { encrypted: true }, 'everybody knows that it is');
+  t.match(await link(from), new RegExp(`mtu ${MTU_CLEAR} `));
+  const { networks } = await hosts.daemon(2).status();
+  const isEncrypted = (network: string) => networks.find(({ name }) => name === network)?.encrypted;
+  t.strictSame(['blue', 'plain'].map(isEncrypted), [true, false], 'another host knows both settings');
   for (const { engine, name } of made) await engine.docker('rm', '-f', name);
 }
 
@@ -328,7 +319,7 @@ async function macvlanAddresses(t: Test, hosts: DriverHosts): Promise<void> {
 }
 
 dockerTest('overlayd as network driver of three Docker engines', async (t) => {
-  const hosts = await DriverHosts.start(t, { hosts: 3, args: ['--keyring', keyring()] });
+  const hosts = await DriverHosts.start(t, { hosts: 3 });
   let containers: DockerContainer[] = [];
   const step = (name: string, work: (t: Test) => Promise<void>): Promise<unknown> => t.test(name, work);
   await step('the same name on another host is the same network', async (sub) => {
@@ -343,7 +334,7 @@ dockerTest('overlayd as network driver of three Docker engines', async (t) => {
   await step('network connect and disconnect; several networks on one container', (sub) =>
     connectAndDisconnect(sub, hosts, containers),
   );
-  await step('--opt encrypted', (sub) => encrypted(sub, hosts));
+  await step('--opt encrypted=false', (sub) => unencrypted(sub, hosts));
   await step('the line on the first screen is right on every host', (sub) => printedLine(sub, hosts));
   await step('a macvlan network without a gateway leaves the way out where it was', (sub) =>
     wayOutStays(sub, hosts),

@@ -150,8 +150,7 @@ dockerTest('floating addresses and DHCP servers in containers', async (t) => {
   const strict = ['--subnet', '10.59.0.0/16', '--opt', 'guard=strict'];
   const made = await hosts.daemon(0).client('networks', 'create', 'closed', ...strict);
   t.equal(made.status, 0, made.stderr);
-  await hosts.networkKnown('closed');
-  await hosts.createNetwork('closed', [], strict);
+  await hosts.inDocker('closed');
   t.equal(await lease(hosts, 'closed', 'eth2', 3), undefined);
   t.match((await findings(hosts, 0)).join('\n'), /container k1 on network "closed": its DHCP server replies/);
   const other = await hosts.engine(1).container('k2', 'closed');

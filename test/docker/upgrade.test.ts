@@ -39,7 +39,8 @@ for (const access of withSoak(['keyring'], ['open']))
 
 async function upgradeOneHost(t: Test): Promise<void> {
   const released = buildRelease(PREVIOUS);
-  const hosts = await DriverHosts.start(t, { hosts: 2, programs: [released] });
+  // That is what a plain "init" of the release creates.
+  const hosts = await DriverHosts.start(t, { cluster: 'unencrypted', hosts: 2, programs: [released] });
   const [old, current] = [hosts.engine(OLD), hosts.engine(NEW)];
   t.ok(hosts.daemon(OLD).process.argv.includes(released), 'the first host runs the release');
   await hosts.createNetwork('blue', ['--subnet', '10.61.0.0/16'], ['--opt', 'mesh']);

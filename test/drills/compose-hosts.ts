@@ -6,6 +6,7 @@ import { mkdirSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Test } from 'tap';
 import { stringify } from 'yaml';
+import { until } from '../../agent/demo/process.ts';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
 import { DriverHosts } from '../docker/driver-hosts.ts';
 import { IMAGE, engineProblem, serving } from '../docker/engine.ts';
@@ -54,10 +55,14 @@ export function compose(at: Terminal, project: Project, words: string): Promise<
   return at.type(`cd ${directory}; docker-compose ${words}`);
 }
 
-/** Types the fix's command. In an open cluster, that command prints another one for Docker. */
+/** Types the fix's command, and waits until Docker has the network. */
 export async function createNetwork(fix: Fix, at: Terminal, name: string): Promise<void> {
-  const output = await fix.type(/^overlayd networks create/, at, { NETWORK: name });
-  await at.type(/docker network create .*/.exec(output)![0]);
+  await fix.type(/^overlayd networks create/, at, { NETWORK: name });
+  await until(
+    `Docker has ${name}`,
+    30_000,
+    async () => (await at.attempt(`docker network inspect ${name}`)).status === 0,
+  );
 }
 
 /** The shop's `db` runs on h1, and its `web` on h2. */

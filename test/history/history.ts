@@ -38,6 +38,8 @@ import { Refusal, World } from './world.ts';
 export interface RunOptions {
   /** The version of the daemon on each host. */
   readonly programOf: (host: string) => Program;
+  /** The founder gets the setting `encrypted: false`. */
+  readonly isUnencrypted?: boolean;
   /** Gets each step, its result and the daemons' logs. */
   readonly trace?: ((line: string) => void) | undefined;
   /** Further checks at the end. */
@@ -156,7 +158,10 @@ class Run {
     const { world } = this;
     world.hosts = names.map((name) => this.#newHost(name));
     const [founder, ...others] = world.hosts as [Host, ...Host[]];
-    founder.environment = { OVERLAYD_INIT: 'true' };
+    founder.environment = {
+      OVERLAYD_INIT: 'true',
+      ...(this.#options.isUnencrypted && { OVERLAYD_ENCRYPTED: 'false' }),
+    };
     await start(world, founder);
 
     for (const host of others) {

@@ -24,7 +24,7 @@ rootTest('a checkpoint waits for an absent member, and both releases agree on it
   const previous = { program: buildRelease(PREVIOUS) };
   const { testbed, daemons } = testbedFor(t);
   const [h1, h2, h3, h4] = [testbed.addHost(), testbed.addHost(), testbed.addHost(), testbed.addHost()];
-  let a = await startAlone(daemons, h1, ['--init']);
+  let a = await startAlone(daemons, h1, ['--init', '--unencrypted']);
   let b = await startAlone(daemons, h2, ['--join', (await invite(a)).token], previous);
   await together([a, b]);
   await Promise.all([a.stop(), b.stop()]);

@@ -86,7 +86,7 @@ netnsTest('the same over IPv6, on an encrypted network with --io dgram', [], asy
 });
 
 netnsTest('all hosts move to another subnet, and find each other by the name of a seed', [], async (t) => {
-  const { testbed, daemons } = testbedFor(t);
+  const { testbed, daemons } = testbedFor(t, { cluster: 'open' });
   const [a, b] = [testbed.addHost(), testbed.addHost()];
   const names = join(testbed.scratch, 'hosts');
   writeFileSync(names, `${a.ipv4} first.test\n`);

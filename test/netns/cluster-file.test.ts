@@ -110,7 +110,7 @@ netnsTest('the guide works as it is printed', ['iptables', 'ss', 'ansible-playbo
 });
 
 netnsTest('a host that has not met its cluster exports nothing', [], async (t) => {
-  const { testbed, daemons } = testbedFor(t);
+  const { testbed, daemons } = testbedFor(t, { cluster: 'open' });
   const [silent, host] = [testbed.addHost(), testbed.addHost()];
   const daemon = host.startDaemon({ args: ['--join', silent.ipv4] });
   daemons.push(daemon);

@@ -296,7 +296,8 @@ export const NETWORKS: readonly Decision[] = [
   {
     command: 'networks update with several names',
     route: networksApi.updateSeveral,
-    run: (api) => api.ask(networksApi.updateSeveral, { body: { networks: ['blue'], update: { routed: true } } }),
+    run: (api) =>
+      api.ask(networksApi.updateSeveral, { body: { networks: ['blue'], update: { routed: true } } }),
     holds: async (api) => (await api.ask(networksApi.show, named('blue'))).routed === true,
   },
   {
@@ -316,7 +317,9 @@ export const NETWORKS: readonly Decision[] = [
     command: 'networks docker-range',
     route: ipamApi.dockerRange,
     prepare: (bed) =>
-      bed.eventually('the pool exists', async () => (await ownersOf(apiOf(bed.subject), 'blue')) === 'h1'),
+      bed.eventually('the pool exists', async () =>
+        (await ownersOf(apiOf(bed.subject), 'blue')).includes('h1'),
+      ),
     run: (api) => api.ask(ipamApi.dockerRange, { ...named('blue'), body: {} }),
     holds: async (api) =>
       (await api.ask(ipamApi.ranges, named('blue'))).ranges.some(({ docker }) => docker.length > 0),

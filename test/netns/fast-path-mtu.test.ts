@@ -2,9 +2,6 @@
  * Packets above the MTU of their receiver's network are not lost in the kernel, whoever sent them. The host
  * link and the network `wide` have an MTU of 1450.
  */
-import { randomBytes } from 'node:crypto';
-import { writeFileSync } from 'node:fs';
-import { join } from 'node:path';
 import { isIPv4 } from 'node:net';
 import tap from 'tap';
 import { until } from '../../agent/demo/process.ts';
@@ -46,10 +43,7 @@ function sweepsTo(...to: Parameters<typeof connectionsTo>): ConnectionTarget[] {
 netnsTest('packets above the MTU of a network', [...FAST_PATH_PROGRAMS, 'ping'], async (t) => {
   const { testbed, daemons } = testbedFor(t, { cluster: 'unencrypted' });
   const [host, otherHost, outside] = [testbed.addHost(), testbed.addHost(), testbed.addHost()];
-  const keyring = join(host.scratch, 'keyring');
-  writeFileSync(keyring, `${randomBytes(32).toString('base64')}\n`, { mode: 0o600 });
-  const args = [...ON, '--keyring', keyring];
-  const [daemon, other] = [await startHost(host, { args }), await startHost(otherHost, { args })];
+  const [daemon, other] = [await startHost(host, { args: ON }), await startHost(otherHost, { args: ON })];
   daemons.push(daemon, other);
   await Promise.all([daemon.ready(1), other.ready(1)]);
   await createNetwork(daemon, 'wide', 81);

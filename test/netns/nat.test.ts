@@ -80,8 +80,8 @@ async function checkIsolation(t: Test, from: Attached, to: CloudHost, address: s
 netnsTest('two clouds whose NAT does not hairpin', [...CLOUD_PROGRAMS, 'dig'], async (t) => {
   const { places, daemons, start, second } = await formCluster(t, 'none');
   const [a, b, c] = places;
-  await createNetwork(daemons[0], 'blue', 88);
-  await createNetwork(daemons[0], 'safe', 89, 'encrypted');
+  await createNetwork(daemons[0], 'blue', 88, 'encrypted=false');
+  await createNetwork(daemons[0], 'safe', 89, 'routed=false');
   const [blue, safe] = [await attachAll(daemons, 'blue'), await attachAll(daemons, 'safe')];
   await checkPings(t, safe, 'the encrypted network works');
   await checkPings(t, blue, 'the unencrypted network works');

@@ -10,6 +10,7 @@ import { until } from '../../agent/demo/process.ts';
 import type { Container, Daemon, Host } from '../../agent/demo/hosts.ts';
 import type { NetworkDetail, NetworkSummary } from '../../agent/overlay/networks/schemas.ts';
 import { allKnown, startCluster, unreachable } from './cluster.ts';
+import { PLAIN } from './closed-hosts.ts';
 import { netnsTest } from './guard.ts';
 
 t.setTimeout(600_000);
@@ -129,7 +130,7 @@ netnsTest(
     const keyring = (host: Host): string[] => {
       const file = join(host.scratch, 'keyring');
       writeFileSync(file, `${key}\n`, { mode: 0o600 });
-      return ['--keyring', file];
+      return ['--keyring', file, ...PLAIN];
     };
     const { testbed, daemons } = await startCluster(test, { hosts: 2, argsOf: keyring });
     const [a, b] = daemons as [Daemon, Daemon];

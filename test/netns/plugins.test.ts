@@ -48,7 +48,12 @@ netnsTest('the plugins', ['curl', 'iptables'], async (t) => {
     const subnets = [{ subnet: '10.56.0.0/24', gateway: '10.56.0.1' }];
     const created = {
       status: 0,
-      output: { ...podman5Create.input, subnets, ipam_options: { driver: 'none' } },
+      output: {
+        ...podman5Create.input,
+        subnets,
+        ipam_options: { driver: 'none' },
+        options: { encrypted: 'true' },
+      },
     };
     sub.strictSame(await call(podman5Create), created);
     sub.strictSame(
@@ -119,7 +124,7 @@ netnsTest('the plugins', ['curl', 'iptables'], async (t) => {
     sub.match(await replay(RECORDED.containerdAdd), {
       output: {
         cniVersion: '1.1.0',
-        interfaces: [{ mtu: 1450 }],
+        interfaces: [{ mtu: 1418 }],
         ips: [{ address: ADDRESS, version: undefined }],
       },
       attachment: { runtime: 'cni', name: 'far.default', ports: [{ hostPort: 8088, port: 80 }] },

@@ -59,7 +59,7 @@ export async function startPolicyBed(
 }
 
 /**
- * Creates a network with the subnets 10.NUMBER.0.0/16 and fdNUMBER::/64. `options` are switches of `--opt`,
+ * Creates a network with the subnets 10.NUMBER.0.0/16 and fdNUMBER::/64. `options` are values of `--opt`,
  * such as `routed`.
  */
 export async function createPoliced(
@@ -69,7 +69,7 @@ export async function createPoliced(
   mode: PolicyMode,
   options: readonly string[] = [],
 ): Promise<void> {
-  const labels = Object.fromEntries(options.map((option) => [`overlayd.${option}`, 'true']));
+  const labels = Object.fromEntries(options.map((option) => `overlayd.${option}=true`.split('=', 2)));
   const subnets = [`10.${number}.0.0/16`, `fd${number}::/64`];
   const body: NetworkCreate = { name, subnets, labels: { ...labels, 'overlayd.policy': mode } };
   await apiOf(daemon).ask(networksApi.create, { body });

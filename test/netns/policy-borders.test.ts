@@ -255,7 +255,7 @@ netnsTest('policy at the borders of a network', ['iptables', 'socat', 'curl'], a
     await reports(one, /the backends of "pool" on network "side" have different ingress rules/);
     const found = await apiOf(one).ask(doctorApi.findings);
     const others = found.filter(({ check, what }) => check === 'policy' && !what.includes('"pool"'));
-    sub.equal(others.length, 6, 'no other container has a finding', { found });
+    sub.equal(others.length, 5, 'no other container has a finding', { found });
   });
 
   await t.test('explain follows a published port, and agrees with real connections', async (sub) => {

@@ -1,6 +1,4 @@
 /** The rules of a small application hold between two hosts, for every pair of containers and every port. */
-import { writeFileSync } from 'node:fs';
-import { join } from 'node:path';
 import type { Test } from 'tap';
 import type { Daemon, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
@@ -53,9 +51,7 @@ const VARIANTS = withSoak<Variant, Variant>(
 
 for (const { title, args, networks } of VARIANTS) {
   netnsTest(`an application's rules ${title}`, FAST_PATH_PROGRAMS, async (t) => {
-    const keyring = join(t.testdir(), 'keyring');
-    writeFileSync(keyring, `${Buffer.alloc(32, 7).toString('base64')}\n`, { mode: 0o600 });
-    const { testbed, daemons } = await startPolicyBed(t, 2, { args: [...args, '--keyring', keyring] });
+    const { testbed, daemons } = await startPolicyBed(t, 2, { args });
     const outside = testbed.addHost();
     await listen(outside, 53, 443);
     for (const [index, network] of networks.entries()) {
@@ -65,7 +61,7 @@ for (const { title, args, networks } of VARIANTS) {
           network,
           81 + index,
           'deny',
-          network === 'encrypted' ? [network] : [],
+          network === 'plain' ? ['encrypted=false'] : [],
         );
         const containers = await startContainers(daemons, network, 8080 + index);
         await checkPairs(sub, daemons, network, containers);

@@ -249,7 +249,7 @@ netnsTest('TAP and veth endpoints work together, whatever the next run can do', 
   await scene.startDaemon('local', [], '--remove-taps-on-exit');
   t.match(
     details(one.place),
-    /mtu 1350 .* gso_max_segs 47 /s,
+    /mtu 1318 .* gso_max_segs 47 /s,
     'with the right, a new MTU reaches the container',
   );
   await t.resolves(stream.advance(20));

@@ -35,7 +35,7 @@ export function startVpn(a: Host, b: Host): void {
  * Starts a UDP connection from a container of `from` to one of `to`. It keeps sending while no echo returns.
  */
 export async function startConnection(from: Daemon, to: Daemon): Promise<SteadyConnections> {
-  await createNetwork(to, 'blue', 88);
+  await createNetwork(to, 'blue', 88, 'encrypted=false');
   const [server, client] = [await attach(to, 'server', 'blue'), await attach(from, 'client', 'blue')];
   await startEcho(server.place);
   const connections = new SteadyConnections();

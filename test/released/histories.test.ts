@@ -41,7 +41,8 @@ await t.test('the promises hold beside a host of the previous release', { skip }
   const [released, current] = [await loadRelease(), await loadProgram()];
   const programOf = (host: string) => (host === 'a' || host === 'p' ? released : current);
   for (const [title, history] of Object.entries(MIXED))
-    test.error(await runHistory(history, { programOf }), title);
+    // Until 0.10.0: the release cannot join a new cluster whose network "overlay" is encrypted.
+    test.error(await runHistory(history, { programOf, isUnencrypted: true }), title);
 });
 
 await t.test('lost encryption is reported beside a host of the previous release', { skip }, async (test) => {

@@ -71,7 +71,7 @@ netnsTest('two hosts of a closed cluster', FAST_PATH_PROGRAMS, async (t) => {
   const wrapper = ['env', '-u', 'OVERLAYD_FAST_PATH'];
   let pair = [first, await startAlone(daemons, hosts[1]!, [], { wrapper })];
   t.equal((await command(hosts[1]!, ['join', (await invite(first)).token])).status, 0);
-  await createNetwork(first, 'blue', 81);
+  await createNetwork(first, 'blue', 81, 'encrypted=false');
   const client = await attach(first, 'client', 'blue');
   const [server, neighbour] = [
     await attach(pair[1]!, 'server', 'blue'),
