@@ -170,8 +170,9 @@ function withName(host: StoredHost, name: string): StoredHost {
 function isAlike({ key, capabilities, version, uses }: StoredHost, other: StoredHost | undefined): boolean {
   if (key !== other?.key || capabilities !== other.capabilities || version !== other.version) return false;
   if (uses.length !== other.uses.length) return false;
-  return uses.every(({ id, isAttached, endpoints }, index) => {
+  return uses.every(({ id, isAttached, endpoints, isRounded }, index) => {
     const use = other.uses[index]!;
-    return id === use.id && isAttached === use.isAttached && endpoints > 0 === use.endpoints > 0;
+    if (id !== use.id || isAttached !== use.isAttached || isRounded !== use.isRounded) return false;
+    return endpoints > 0 === use.endpoints > 0;
   });
 }
