@@ -2,7 +2,6 @@
  * The page of a host shows what runs in Docker, by name. With OVERLAYD_PICTURES=FOLDER it also takes the
  * pictures of the documentation.
  */
-import { randomBytes } from 'node:crypto';
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { sleep } from '../../agent/demo/process.ts';
@@ -14,10 +13,8 @@ const PICTURES = process.env['OVERLAYD_PICTURES'];
 const PICTURE_MS = 55_000;
 
 dockerTest('containers and services by name', async (t) => {
-  const keyring = join(t.testdir({}), 'keyring');
-  writeFileSync(keyring, `${randomBytes(32).toString('base64')}\n`, { mode: 0o600 });
-  const hosts = await DriverHosts.start(t, { hosts: 3, args: ['--keyring', keyring] });
-  await hosts.createNetwork('shop', ['--subnet', '10.55.0.0/16', '--opt', 'encrypted'], []);
+  const hosts = await DriverHosts.start(t, { hosts: 3 });
+  await hosts.createNetwork('shop', ['--subnet', '10.55.0.0/16']);
   const web = ['--network-alias', 'web'];
   const [first, second, third] = [hosts.engine(0), hosts.engine(1), hosts.engine(2)];
   const here = await first.run('web-1', 'shop', { args: [...web, '-p', '8080:80'] });

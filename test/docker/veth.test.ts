@@ -42,7 +42,7 @@ dockerTest('containers get a veth pair, and Docker leaves no interface behind', 
   await checkInterfaces('the host ends and the TAPs stay on the host', 'one', 'two');
 
   await engine.docker('network', 'connect', 'red', 'two');
-  t.match(await link(two, 'eth1'), /mtu 1300 .* veth .* gso_max_segs 49 /, 'each network has its own MTU');
+  t.match(await link(two, 'eth1'), /mtu 1300 .* veth .* gso_max_segs 48 /, 'each network has its own MTU');
   await checkInterfaces('a second network adds a pair', 'one', 'two');
   await engine.docker('network', 'disconnect', 'red', 'two');
   t.equal(await link(two, 'eth1'), '');

@@ -108,7 +108,7 @@ netnsTest('the manager is told: ready, watchdog, reloading, stopping', [], async
 });
 
 netnsTest('SIGHUP: what may change is taken over, a refused reload changes nothing', [], async (t) => {
-  const { testbed, daemons } = testbedFor(t);
+  const { testbed, daemons } = testbedFor(t, { cluster: 'open' });
   const [host, other] = [testbed.addHost(), testbed.addHost()];
   const keyring = join(host.scratch, 'keyring');
   const [key, second] = [newKey(), newKey()];

@@ -42,7 +42,7 @@ function cleared(daemon: Daemon, check: string): Promise<unknown> {
 }
 
 netnsTest('a key on one host only, then a reinstalled host', [], async (t) => {
-  const { testbed, daemons } = testbedFor(t);
+  const { testbed, daemons } = testbedFor(t, { cluster: 'open' });
   const [h1, h2] = [testbed.addHost(), testbed.addHost()];
   const keyring = join(h1.scratch, 'keyring');
   writeFileSync(keyring, `${randomBytes(32).toString('base64')}\n`, { mode: 0o600 });

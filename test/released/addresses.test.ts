@@ -18,7 +18,7 @@ import { PREVIOUS } from './samples.ts';
 
 tap.setTimeout(1_800_000);
 
-const BLUE = { name: 'blue', subnets: ['10.62.0.0/24', 'fd62::/64'] };
+const BLUE = { name: 'blue', subnets: ['10.62.0.0/24', 'fd62::/64'], encrypted: true };
 
 async function run({ host, socket }: Daemon, name: string, ...ips: string[]) {
   const container = addNamespace(host, name);
@@ -82,7 +82,7 @@ async function twinsMerge(t: Test, donorOptions: { program?: string }): Promise<
 
 /** Until 0.10.0: an open cluster of the previous release has leases. */
 async function leasesEnd(t: Test, program: string): Promise<void> {
-  const { testbed, daemons } = testbedFor(t);
+  const { testbed, daemons } = testbedFor(t, { cluster: 'open' });
   const hosts = [testbed.addHost(), testbed.addHost()] as const;
   const start = async (index: 0 | 1, options = {}): Promise<Daemon> => {
     const daemon = await startHost(hosts[index], { join: [hosts[1 - index]!], ...options });

@@ -38,7 +38,7 @@ rootTest('network policy beside a host of the previous release', problem, async 
   const program = buildRelease(PREVIOUS);
   const { testbed, start } = await startPolicyBed(t, 0);
   const closed = (...args: string[]): DaemonOptions => ({ join: [], open: false, args });
-  const a = await start(testbed.addHost(), closed('--init'));
+  const a = await start(testbed.addHost(), closed('--init', '--unencrypted'));
   const b = await start(testbed.addHost(), closed('--join', (await invite(a)).token));
   const previous = await start(testbed.addHost(), { ...closed('--join', (await invite(a)).token), program });
   const all = [a, b, previous];

@@ -17,7 +17,7 @@ async function mixedRoles(t: Test): Promise<void> {
   const previous = { program: buildRelease(PREVIOUS) };
   const join = ({ token }: { token: string }, options = {}) =>
     startAlone(daemons, testbed.addHost(), ['--join', token], options);
-  const admin = await startAlone(daemons, testbed.addHost(), ['--init']);
+  const admin = await startAlone(daemons, testbed.addHost(), ['--init', '--unencrypted']);
   const previousAdmin = await join(await invite(admin), previous);
   await together([admin, previousAdmin]);
 

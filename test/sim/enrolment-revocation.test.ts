@@ -53,8 +53,8 @@ void t.test('a copy of a revoked host gets nothing, with any name, address or to
   t.ok(cluster.together([a, b], 35_000));
   c.node.crash();
   const copy = cluster.add('copy', { identity: realIdentity('c'), copyOf: c });
-  t.same(cluster.join(copy, joinedWith.token), { reason: 'revoked', detail: 'a' });
-  t.same(cluster.join(copy, unrelated.token), { reason: 'revoked', detail: 'a' });
+  t.same(cluster.join(copy, joinedWith.token), { reason: 'revoked', detail: 'a', isByOperator: true });
+  t.same(cluster.join(copy, unrelated.token), { reason: 'revoked', detail: 'a', isByOperator: true });
   const fresh = cluster.add('fresh');
   for (const { token } of [joinedWith, made]) t.match(cluster.join(fresh, token), { reason: 'cancelled' });
   t.ok(cluster.together([a, b], 0));
