@@ -33,9 +33,8 @@ export function configurationPage(): string {
 }
 
 function optionRow(option: OptionRow): string[] {
-  const { key, flag, kind, description } = option;
+  const { key, flag, description, default: fallback = '' } = option;
   const name = flag === key ? code(key) : `${code(key)}, flag ${code(`--${flag}`)}`;
-  const fallback = option.default ?? (kind === 'switch' ? 'false' : '');
   return [name, fallback, description];
 }
 

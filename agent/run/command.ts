@@ -31,7 +31,8 @@ export function runCommand(context: CliContext): Command {
   );
   const keyOfAttribute = new Map<string, string>();
   for (const { flag, key, kind, value, description, default: fallback } of OPTIONS) {
-    const text = fallback === undefined ? description : `${description} (default: ${fallback})`;
+    const isImplied = fallback === undefined || fallback === 'false';
+    const text = isImplied ? description : `${description} (default: ${fallback})`;
     const option = new Option(kind === 'switch' ? `--${flag}` : `--${flag} <${value}>`, text);
     if (kind === 'list') {
       option.argParser<string[]>((item, items: string[] | undefined) => [...(items ?? []), item]);

@@ -60,7 +60,7 @@ export async function loadConfig(sources: Sources, machine: Machine): Promise<Lo
   const warnings = unknownVariables(sources.environment).map(({ name, nearest }) =>
     nearest === undefined ? `unknown variable ${name}` : `unknown variable ${name}; did you mean ${nearest}?`,
   );
-  const settings = OPTIONS.map(({ key, kind, default: fallback = kind === 'switch' ? 'false' : 'none' }) => ({
+  const settings = OPTIONS.map(({ key, default: fallback = 'none' }) => ({
     key,
     value: (key === 'join' ? merged.join?.map(shownJoinValue) : merged[key]) ?? fallback,
     from: origins.get(key)?.where ?? 'default',

@@ -50,9 +50,9 @@ export function renderReference(): string {
 }
 
 function optionText(option: OptionRow): string {
-  const { key, flag, kind, description, default: fallback, reloadable } = option;
+  const { key, flag, description, default: fallback, reloadable } = option;
   const facts = [
-    `default: ${fallback ?? (kind === 'switch' ? 'false' : 'none')}`,
+    `default: ${fallback ?? 'none'}`,
     reloadable === true ? 'reload' : 'restart',
     `--${flag}`,
     environmentName(flag),
@@ -60,10 +60,10 @@ function optionText(option: OptionRow): string {
   return [comment([`${key}: ${description}.`, facts.join(' · ')]), ...valueLines(option)].join('\n');
 }
 
-function valueLines({ key, kind, example, default: fallback }: OptionRow): string[] {
+function valueLines({ key, example, default: fallback }: OptionRow): string[] {
   if (key === 'networks') return listLines(key, Object.keys(networkSchema.shape), NETWORK);
   if (key === 'static-peers') return listLines(key, Object.keys(staticPeerSchema.shape), STATIC_PEER);
-  return [`#${key}: ${example ?? fallback ?? (kind === 'switch' ? 'false' : '')}`];
+  return [`#${key}: ${example ?? fallback ?? ''}`];
 }
 
 /** Formats a list item that is a mapping, with one key per line. */

@@ -1,7 +1,7 @@
 /** The annotated configuration file has every key, and each example in it is one that the daemon takes. */
 import tap from 'tap';
 import { parseConfigFile } from '../../../../agent/platform/config/files/file.ts';
-import { OPTIONS } from '../../../../agent/platform/config/options.ts';
+import { OPTIONS, optionValues } from '../../../../agent/platform/config/options.ts';
 import { renderReference } from '../../../../agent/platform/config/reference.ts';
 import { networkSchema, staticPeerSchema } from '../../../../agent/platform/config/schema.ts';
 
@@ -24,6 +24,12 @@ void tap.test(
     );
   },
 );
+
+void tap.test('a switch shows the default that the daemon applies', async (t) => {
+  const applied = optionValues({});
+  for (const { key, field } of OPTIONS.filter(({ kind }) => kind === 'switch'))
+    t.match(text, `\n#${key}: ${applied[field] === true}\n`, key);
+});
 
 void tap.test('each key says its default and whether it can be reloaded', async (t) => {
   for (const { key, flag, reloadable } of OPTIONS) {
