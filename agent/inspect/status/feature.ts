@@ -1,5 +1,4 @@
 /** Status of this host and its peers: API routes, metrics and checks. */
-import { configuredId } from '../../../proto/networks/resolve.ts';
 import { isStandIn } from '../../../proto/stand-in.ts';
 import type { SwimNode } from '../../../proto/swim/interface.ts';
 import { CAPABILITY, hasCapability } from '../../../proto/swim/meta.ts';
@@ -85,9 +84,8 @@ export class StatusFeature implements Feature {
     const meshed = meshNetworks();
     const unencrypted = networks()
       .filter(({ encrypted }) => !encrypted)
-      .map(({ name, vni, id }) => ({
+      .map(({ name, vni }) => ({
         name,
-        isConfigured: id === configuredId({ name, vni }),
         // The TAP of a host is an endpoint too, and has no address.
         hosts: new Set(
           [...reconciler.view.endpoints(vni)].flatMap(({ owner, ips }) => (ips.length > 0 ? owner : [])),

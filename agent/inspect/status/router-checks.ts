@@ -17,8 +17,6 @@ export interface UnencryptedNetwork {
   readonly hasMeshPort: boolean;
   /** The hosts that the option `egress-via` names. */
   readonly egressHosts?: readonly string[];
-  /** No update can encrypt a network from the configuration. */
-  readonly isConfigured?: boolean;
 }
 
 /** The advice for a peer across a router that answers no echo. `all` has the echoes of all peers. */
@@ -59,7 +57,7 @@ export function checkUnencrypted(
 ): Finding[] {
   const across = peers.filter((peer) => isAcrossRouter(peer) && peer.state === 'alive');
 
-  return networks.flatMap(({ name, hosts, hasMeshPort, egressHosts = [], isConfigured }): Finding[] => {
+  return networks.flatMap(({ name, hosts, hasMeshPort, egressHosts = [] }): Finding[] => {
     const sendsTo = (from: string, to: string): boolean =>
       hosts.has(from) && (hosts.has(to) || hasMeshPort || egressHosts.includes(to));
     const cutOff = across
@@ -71,7 +69,7 @@ export function checkUnencrypted(
         check: 'router',
         severity: 'error',
         what: `network "${name}" carries no traffic between this host and ${listed(cutOff.sort(), NAMES_SHOWN)}: it is not encrypted, and only encrypted traffic crosses a router (drop reason router-unencrypted)`,
-        cure: unencryptedFix(name, isConfigured === true),
+        cure: unencryptedFix(name),
       },
     ];
   });

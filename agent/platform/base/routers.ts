@@ -30,11 +30,9 @@ export function routerPortFix(peer: string, vtep: Address, ownPort: number, self
   return `To find the cause, run "tcpdump -ni any udp port ${port}" on ${reachable}. If nothing arrives from ${behind}, check that the firewall and security group of ${reachable} admit UDP ${port} from all sources, and that the router passes outgoing UDP. Otherwise, see "overlayd doctor" and the log on both hosts.`;
 }
 
-/** Only encrypted traffic crosses a router. No update can encrypt a network from the configuration. */
-export function unencryptedFix(network: string, isConfigured: boolean): string {
-  return isConfigured
-    ? `Create a network with "overlayd networks create NAME --encrypted", and move the containers of "${network}" to it.`
-    : `Run "overlayd networks update ${network} --encrypted". Its containers keep running.`;
+/** Only encrypted traffic crosses a router. */
+export function unencryptedFix(network: string): string {
+  return `Run "overlayd networks update ${network} --encrypted". Its containers keep running.`;
 }
 
 /** For a host behind a router that cannot reach any member with a public address. */

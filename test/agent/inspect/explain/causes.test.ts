@@ -203,9 +203,12 @@ void t.test('the obstacle of each egress host, also while the core still uses on
   test.match((await explain('client', 'ff05::1')).legs, [{ cause: 'not-a-host' }]);
 });
 
-void t.test('a network of the configuration cannot be encrypted in place', async (test) => {
+void t.test('a network of the configuration is encrypted in place too', async (test) => {
   const configured = { ...NETWORK, id: configuredId(NETWORK) };
-  test.match(ofDropReason('router-unencrypted', configured).fix, /networks create NAME --encrypted/);
+  test.match(
+    ofDropReason('router-unencrypted', configured).fix,
+    `networks update ${NETWORK.name} --encrypted`,
+  );
 });
 
 void t.test('no fix routes a network that cannot be routed, or is cut within its command', async (test) => {
