@@ -32,7 +32,7 @@ await t.test("the guide's file, and other spellings of it", async (test) => {
     {
       ...nothing,
       name: 'prod',
-      settings: { subnet: '10.90.0.0/20', encrypted: true },
+      settings: { subnet: '10.90.0.0/20' },
       options: { policy: 'deny' },
       ports: [{ protocol: 'tcp', hostPort: 8443, port: 80, name: 'site' }],
       entries: [{ name: 'site', allow: 'outside:80' }],
@@ -44,13 +44,14 @@ await t.test("the guide's file, and other spellings of it", async (test) => {
 Networks:
   prod:
     SUBNET: [10.90.0.0/20]
-    options: { <<: *closed, encrypted: Yes }
+    options: { <<: *closed }
     publish: { Site: 8443:80/TCP }
     rules:
       site:
         labels: ['overlayd.allow=Outside:80']
   lab:`;
   test.strictSame(read(other), read(FILE));
+  test.match(read(other.replace('*closed', '*closed, encrypted: Yes')), [{ settings: { encrypted: true } }]);
   test.strictSame(read(JSON.stringify(parse(FILE))), read(FILE));
 });
 
