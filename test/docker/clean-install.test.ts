@@ -115,10 +115,7 @@ rootTest(
 
     await t.test('uninstalling', async (sub) => {
       const configure = (more = ''): void =>
-        writeFileSync(
-          systemd.path('/etc/overlayd/overlayd.yaml'),
-          `docker-networks: on\n${more}`,
-        );
+        writeFileSync(systemd.path('/etc/overlayd/overlayd.yaml'), `docker-networks: on\n${more}`);
       const uninstall = (): Promise<Finished> => run(systemd.inside(['/opt/overlayd/uninstall']), 180_000);
       const networks = async (): Promise<string[]> =>
         (await must(DOCKER, 'network', 'ls', '--format', '{{.Name}}'))

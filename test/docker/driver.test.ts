@@ -344,7 +344,7 @@ dockerTest('overlayd as network driver of three Docker engines', async (t) => {
   await step('created on all hosts at once, on any', (sub) => createdAtOnce(sub, hosts));
   for (const { engine, name } of containers) await engine.docker('rm', '-f', name);
   await Promise.all(
-    hosts.engines.map((engine) => engine.docker('network', 'rm', 'blue', 'six', 'green', 'secret')),
+    hosts.engines.map((engine) => engine.docker('network', 'rm', 'blue', 'six', 'green', 'plain')),
   );
   for (const index of hosts.engines.keys()) {
     await until(

@@ -32,7 +32,7 @@ async function start(test: Test, access?: Access, environment: Record<string, st
     follow: (text: string) => networks(commandsIn(text)[0]!.command.replace('overlayd networks ', '')),
     show: (name: string) => user.ask(a, networksApi.show, undefined, name),
     /** Sends the request as a container runtime's driver does. */
-    async request(host: Host, spec: NetworkSpec) {
+    request: async (host: Host, spec: NetworkSpec) => {
       await user.wait(3);
       return user.on(host, (daemon) => daemon.networks.open.local.create(spec));
     },

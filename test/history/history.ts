@@ -168,7 +168,9 @@ class Run {
       const request = {
         reusable: host.isEphemeral,
         ephemeral: host.isEphemeral,
-        ...(WORKERS.includes(host.name) ? { worker: true, allowedNetworks: ['red'] } : { admin: true }),
+        ...(WORKERS.includes(host.name)
+          ? { worker: true, allowedNetworks: ['red'] }
+          : host.isEphemeral && { admin: true }),
       };
       const invited = await world.command(founder, (daemon) => daemon.api(clusterApi.invite, request));
       if (invited instanceof Refusal) throw new Error(invited.message);
