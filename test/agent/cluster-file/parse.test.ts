@@ -131,7 +131,7 @@ await t.test('the command reads a file in UTF-16 with CRLF, before it needs a da
     'utf16le',
   );
 
-  test.match(await inProcess(['apply', path]), { status: 2, stderr: /line 10: unknown key "mut"/ });
+  test.match(await inProcess(['apply', path]), { status: 2, stderr: /line 9: unknown key "mut"/ });
   test.match(await inProcess(['apply', `${path}.missing`]), { status: 2, stderr: /cannot read/ });
 });
 
