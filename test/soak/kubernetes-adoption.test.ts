@@ -46,7 +46,12 @@ rootTest('the chart adopts and upgrades an installation of the previous release'
   t.strictSame(await keys(), before, 'every host is still a member, with the same key');
   const variable = ['-n', 'kube-system', 'set', 'env', 'ds/overlayd', '--list'];
   t.notMatch(await cluster.kubectl(...variable), 'ENCRYPTED=false', "the old manifest's setting is gone");
-  t.match((await daemonIsReady(cluster, first)).networks, [{ name: 'pods', encrypted: false }]);
+  const { networks } = await daemonIsReady(cluster, first);
+  t.equal(
+    networks.find(({ name }) => name === 'pods')?.encrypted,
+    false,
+    'the stored network keeps its setting',
+  );
   t.ok(await client.reach({ to: far.ip, port: 80 }, 'far'), 'the old pods reach each other');
   const [fresh] = await startPods(cluster, [{ name: 'fresh', node: second }]);
   t.ok(await fresh.reach({ to: container.ipv4, port: 80 }, 'db'), 'a new pod reaches the container');
