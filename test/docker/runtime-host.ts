@@ -5,6 +5,7 @@
 import { existsSync, mkdirSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import type { DaemonOptions } from '../../agent/demo/daemon-command.ts';
 import type { Daemon, Host } from '../../agent/demo/hosts.ts';
 import { Background, run, runNow, until } from '../../agent/demo/process.ts';
 import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
@@ -69,7 +70,7 @@ export class RuntimeHost {
   readonly #bin: string;
   readonly #daemons: Daemon[];
   #daemonArgs: readonly string[] = [];
-  #daemonWrapper: readonly string[] = [];
+  #daemonOptions: DaemonOptions = {};
 
   private constructor(engine: Engine, daemons: Daemon[]) {
     const { host } = engine;
@@ -90,7 +91,7 @@ export class RuntimeHost {
     daemons: Daemon[],
     hasDocker = false,
     args: readonly string[] = [],
-    wrapper: readonly string[] = [],
+    { wrapper = [], ...options }: DaemonOptions = {},
   ): Promise<RuntimeHost> {
     const engine = await Engine.hold(host);
     const mounts = join(host.scratch, 'mounts');
@@ -98,7 +99,7 @@ export class RuntimeHost {
     runNow(engine.inside(['sh', '-c', MOUNT_SCRIPT, 'sh', mounts]));
     const self = new RuntimeHost(engine, daemons);
     self.#daemonArgs = args;
-    self.#daemonWrapper = [...engine.wrapper, ...wrapper];
+    self.#daemonOptions = { ...options, wrapper: [...engine.wrapper, ...wrapper] };
     if (hasDocker)
       self.#daemonArgs = [
         ...args,
@@ -129,7 +130,7 @@ export class RuntimeHost {
   }
 
   startDaemon(): Daemon {
-    this.#daemons.push(this.host.startDaemon({ wrapper: this.#daemonWrapper, args: this.#daemonArgs }));
+    this.#daemons.push(this.host.startDaemon({ ...this.#daemonOptions, args: this.#daemonArgs }));
     return this.daemon;
   }
 

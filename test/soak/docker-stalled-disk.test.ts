@@ -32,7 +32,7 @@ rootTest('containers of Docker and Podman keep their DNS while the disk stalls',
   const { testbed, daemons } = testbedFor(t);
   const [first, second] = [testbed.addHost(), testbed.addHost()];
   const a = await RuntimeHost.start(first, daemons, true);
-  const b = await RuntimeHost.start(second, daemons, true, [], ownDiskWrapper(second));
+  const b = await RuntimeHost.start(second, daemons, true, [], { wrapper: ownDiskWrapper(second) });
   await installPodman(b, 'podman5');
   await startPodmanApi(b);
   await b.daemon.ready(1);

@@ -14,7 +14,13 @@ const PROBLEM = testbedProblem()?.message ?? systemdProblem() ?? missing(['iptab
 
 /** A host that is down blocks the removal of a network on which it has a container. */
 const REMOVE_BLUE = 'overlayd networks rm blue || ! overlayd networks inspect blue';
-const OF_BLUE = ['blue exists', 'blue has a guard', 'blue is no mesh', 'blue is not routed'];
+const OF_BLUE = [
+  'blue exists',
+  'blue has a guard',
+  'blue is encrypted',
+  'blue is no mesh',
+  'blue is not routed',
+];
 
 rootTest('a new host, a seed of a closed cluster, and a host that is gone', PROBLEM, async (t) => {
   const [a, b] = (await bootHosts(t, 2)) as [ServiceHost, ServiceHost];

@@ -126,7 +126,7 @@ for (const [program, rules] of Object.entries(PLAIN_RULES))
 netnsTest('the severity and the advice follow the rules', FIREWALL_PROGRAMS, async (t) => {
   const a = await FirewallHost.add(testbedFor(t));
   await a.enable('ufw');
-  await a.startDaemon();
+  const open = await a.startDaemon({ open: false, args: ['--open'] });
   const findings = async (): Promise<unknown[]> =>
     (await a.doctor()).filter(({ check }) => check === 'firewall');
   /** Adds a rule of ufw for one check. */
@@ -138,6 +138,9 @@ netnsTest('the severity and the advice follow the rules', FIREWALL_PROGRAMS, asy
     await a.type(`ufw delete ${rule}`);
   };
   t.match(await findings(), [{ severity: 'info', cure: / from ADDRESS / }], 'an open cluster');
+  await open.stop();
+  await a.startDaemon({ open: false });
+  t.match(await findings(), [{ severity: 'info', cure: / to any port 7946 / }], 'a host that runs alone');
   await a.type('overlayd init');
   await gives('allow from 10.77.0.0/24', []);
   await gives('allow 7946', [{ severity: 'warn', what: /\(UDP 4789, UDP 4799\)/, cure: /on eth0 to any/ }]);

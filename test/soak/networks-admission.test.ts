@@ -22,7 +22,7 @@ rootTest(
   testbedProblem()?.message ?? engineProblem(),
   async (t) => {
     const { testbed, daemons } = testbedFor(t);
-    const newcomer = await RuntimeHost.start(testbed.addHost(), daemons, true);
+    const newcomer = await RuntimeHost.start(testbed.addHost(), daemons, true, [], { open: false });
     await newcomer.sh('overlayd networks create blue --subnet 10.61.0.0/16');
     await newcomer.sh('docker network create -d overlayd --ipam-driver overlayd --subnet 10.62.0.0/16 red');
     await newcomer.sh('docker run -d --network blue --name old my-server');
