@@ -1,6 +1,5 @@
 /** Keeps the code for other releases to one: the previous release (docs/internals/protocols/versions.md). */
-import { execFileSync } from 'node:child_process';
-import { readFileSync, statSync } from 'node:fs';
+import { globSync, readFileSync, statSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import t from 'tap';
 import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
@@ -9,6 +8,7 @@ import { PREVIOUS_RELEASE, isOlderRelease } from '../../proto/versions.ts';
 import { PREVIOUS, sample } from '../released/samples.ts';
 
 const ROOT = fileURLToPath(PROGRAM_ROOT);
+const NOT_SOURCE = ['node_modules', 'build', 'release*', 'sim-report', 'test/released/fixtures'];
 const MARKER = /\bUntil (\d+\.\d+\.\d+):/g;
 
 const read = (file: string): string => readFileSync(ROOT + file, 'utf8');
@@ -32,13 +32,11 @@ function predecessorOf(version: string, changelog: string): string | undefined {
 }
 
 void t.test('no code is left whose "Until" comment names this version or an earlier one', async (t) => {
-  const list = ['ls-files', '-z', '--cached', '--others', '--exclude-standard', ':!test/released/fixtures'];
-  // Under sudo, the checkout belongs to another user.
-  const listed = execFileSync('git', ['-c', 'safe.directory=*', '-C', ROOT, ...list], { encoding: 'utf8' });
-  const files = listed
-    .split('\0')
-    .filter((file) => statSync(ROOT + file, { throwIfNoEntry: false })?.isFile());
-  t.ok(files.includes('proto/versions.ts') && files.includes('packaging/host.sh'), 'git lists the files');
+  // A source archive has no git repository that could list the files.
+  const files = globSync(['**', '.ci/*', '.github/**'], { cwd: ROOT, exclude: NOT_SOURCE }).filter((file) =>
+    statSync(ROOT + file, { throwIfNoEntry: false })?.isFile(),
+  );
+  for (const file of ['proto/versions.ts', 'packaging/host.sh', '.ci/run']) t.ok(files.includes(file), file);
   t.strictSame(
     files.flatMap((file) => dueMarkers(file, read(file), VERSION)),
     [],

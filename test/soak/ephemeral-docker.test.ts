@@ -57,7 +57,7 @@ for (const fastPath of ['on', 'off'])
     await until('the daemon knows the macvlan container', WAIT_MS, async () =>
       (await vm.client('containers')).stdout.includes('child'),
     );
-    await vm.client('networks', 'detach', 'blue', '--force');
+    t.match(await vm.client('networks', 'detach', 'blue', '--force'), { status: 0 });
     await hasLosses(vm, /container child .* the TAP of the network was detached/);
     await group.permanent.client('networks', 'rm', 'blue', '--force');
     await until(
