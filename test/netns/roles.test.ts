@@ -107,6 +107,31 @@ netnsTest('a worker takes no name from a network that it was not given', ['dig']
   t.match(await admin.client('explain', 'app', 'db.private'), { stderr: '"db.private" does not resolve' });
 });
 
+netnsTest('a worker wants a session for the default network only if it may use that', [], async (t) => {
+  const { testbed, daemons } = testbedFor(t);
+  const admin = await startAlone(daemons, testbed.addHost(), ['--init']);
+  await admin.ready();
+  await admin.json('networks', 'create', 'blue', '--opt', 'encrypted=false');
+  const { token } = await invite(admin, { worker: true, allowedNetworks: ['blue'] });
+  const worker = await startAlone(daemons, testbed.addHost(), ['--join', token]);
+  await worker.ready(1);
+  for (const daemon of daemons)
+    await new AttachClient(daemon.socket).attach(addNamespace(daemon.host, `on-${daemon.host.name}`));
+  const seesAdmin = (what: string, session: string | undefined): Promise<unknown> =>
+    until(`the worker has probed the path ${what}`, WAIT_MS, async () => {
+      const [peer] = await worker.peers();
+      return peer?.pathMtu === 1500 && peer.session?.state === session;
+    });
+
+  await seesAdmin('without a session', undefined);
+  t.match(await worker.client('doctor'), { status: 0 });
+
+  t.match(await admin.client('peers', 'demote', 'h2', '--add-networks', 'overlay'), { status: 0 });
+  await seesAdmin('with a session', 'established');
+  t.match(await admin.client('peers', 'demote', 'h2', '--networks', 'blue', '--force'), { status: 0 });
+  await seesAdmin('without a session again', undefined);
+});
+
 netnsTest('a demotion that closes mesh ports needs force', [], async (t) => {
   const { testbed, daemons } = testbedFor(t);
   const admin = await startHost(testbed.addHost(), { open: false, args: ['--init'] });

@@ -83,7 +83,7 @@ export class PathMtuDriver extends PeerDriver<Peer, PathTransmit> {
 
   protected selectPeers(_now: number, names: readonly string[]): ReadonlyMap<string, Peer> {
     const { view } = this.parts.reconciler;
-    const networks = [...view.participants()];
+    const networks = this.usableNetworks();
     const peers = new Map<string, Peer>();
     for (const name of names) {
       // Containers also send to ingress hosts and egress hosts, which need not be attached.

@@ -16,6 +16,7 @@ import type { State } from '../../../proto/state/replica/state.ts';
 import type { EncryptionDeps } from '../../../proto/swim/encryption.ts';
 import { tunnelPsk } from '../../../proto/tunnel/psk.ts';
 import type { TunnelPsk } from '../../../proto/tunnel/psk.ts';
+import type { OwnNetwork } from '../../../proto/view/rows.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import { DeadlineTimer } from '../../platform/base/deadline-timer.ts';
 import type { Log } from '../../platform/base/log.ts';
@@ -82,6 +83,8 @@ export abstract class PeerDriver<Peer extends Address & { readonly index?: numbe
   readonly #unwatch: Unwatch[] = [];
   readonly #refused = new Set<string>();
   #keyVersion: number | undefined;
+  /** The VNIs of this host's list of networks, if it is a worker with one. */
+  #grant: string | undefined;
   #isClosed = false;
 
   /** A subclass calls `start` at the end of its constructor. */
@@ -141,11 +144,13 @@ export abstract class PeerDriver<Peer extends Address & { readonly index?: numbe
         this.#input((now) => this.handleSocketMessage?.(now, bytes, from) ?? false),
       ),
       ...ofHosts.map((source) => source.watch(note)),
+      gossip.changed.rights.watch(() => this.#followGrant()),
       watchBatched([...ofHosts, ...sources], compare, {
         isPending: () => this.#refused.size > 0 || isPending?.() === true,
         audit: { subject: `the peers of the ${this.constructor.name}`, log },
       }),
     );
+    this.#grant = this.#currentGrant();
     this.refresh();
   }
 
@@ -212,6 +217,16 @@ export abstract class PeerDriver<Peer extends Address & { readonly index?: numbe
     return vtep?.peer === undefined ? undefined : { ip: vtep.ip, port: vtep.port, index: vtep.peer };
   }
 
+  /**
+   * This host's networks with their other hosts. A worker's configuration can have a network that it may not
+   * use, such as the default one. The other hosts do not count it there, and would answer no handshake.
+   */
+  protected usableNetworks(): { readonly own: OwnNetwork; readonly owners: ReadonlySet<string> }[] {
+    const { gossip, reconciler, state } = this.parts;
+    const { name } = gossip.swim.self;
+    return [...reconciler.view.participants()].filter(({ own }) => state.rights.mayUseVni(name, own.vni));
+  }
+
   /** Whether this host announces a stand-in. */
   protected get isBehindRouter(): boolean {
     return isStandIn(this.parts.gossip.swim.self.addr.ip);
@@ -260,6 +275,16 @@ export abstract class PeerDriver<Peer extends Address & { readonly index?: numbe
     if (mayHold && lag.ms(now) > 0) this.#heldUntilMs = now + lag.waitMs(now, this.wait);
     else this.protocol.handleDeadline(now);
     this.settle();
+  }
+
+  #currentGrant(): string | undefined {
+    return this.parts.state.rights.vnisOf(this.parts.gossip.swim.self.name)?.join();
+  }
+
+  #followGrant(): void {
+    const before = this.#grant;
+    this.#grant = this.#currentGrant();
+    if (this.#grant !== before) this.compareSoon(this.parts.gossip.swim.self.name);
   }
 
   #toCompare(hosts: Iterable<string> | undefined): string[] {

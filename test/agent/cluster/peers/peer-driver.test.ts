@@ -65,12 +65,17 @@ class Cluster {
     running: { now: { underlayMtu: 1500, fastPathPort: 4799 } },
     gossip: {
       swim: this.#swim,
-      changed: { members: new Signal(), keys: new Signal(), clusterRecords: new Signal() },
+      changed: {
+        members: new Signal(),
+        keys: new Signal(),
+        clusterRecords: new Signal(),
+        rights: new Signal(),
+      },
       ping: ignore,
       setCapability: ignore,
       setFastPathPort: ignore,
     },
-    state: { records: () => [] },
+    state: { records: () => [], rights: { mayUseVni: () => true, vnisOf: ignore } },
     reconciler: { view: this.#view, changed: { peers: this.changed }, setMaxPayload: ignore },
     dataplane: {
       events: new Signal(),
