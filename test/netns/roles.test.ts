@@ -124,7 +124,7 @@ netnsTest('a worker wants a session for the default network only if it may use t
     });
 
   await seesAdmin('without a session', undefined);
-  t.match(await worker.client('doctor'), { status: 0 });
+  t.notMatch((await worker.client('doctor')).stdout, 'session');
 
   t.match(await admin.client('peers', 'demote', 'h2', '--add-networks', 'overlay'), { status: 0 });
   await seesAdmin('with a session', 'established');

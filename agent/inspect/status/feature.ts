@@ -32,6 +32,8 @@ export interface StatusFeatureOptions
   readonly swim: SwimNode;
   readonly links: PeerViewParts['links'] & PingParts['links'];
   readonly joinProblems: Pick<JoinProblems, 'findings'>;
+  /** Whether this host may use the network with this name. */
+  readonly mayUse: (network: string) => boolean;
   /** The names of the networks that have a mesh port. */
   readonly meshNetworks: () => readonly string[];
   /** The egress hosts of the network with this name. */
@@ -78,6 +80,14 @@ export class StatusFeature implements Feature {
     return this.#transient.update(monotonicMs(), this.#options.dataplane.counters().drops, isNoise);
   }
 
+  /** The encrypted networks that this host is attached to, and may use. */
+  #usedEncrypted(): string[] {
+    const { networks, mayUse } = this.#options;
+    return networks().flatMap(({ name, encrypted, macs }) =>
+      encrypted && macs !== undefined && mayUse(name) ? name : [],
+    );
+  }
+
   #unencrypted(peers: readonly Peer[]): Finding[] {
     const { swim, networks, reconciler, meshNetworks, egressHostsOf } = this.#options;
     if (!peers.some(({ routerPath }) => routerPath !== undefined)) return [];
@@ -118,7 +128,7 @@ export class StatusFeature implements Feature {
   }
 
   async findings(): Promise<Finding[]> {
-    const { running, swim, networks, echoes, joinProblems } = this.#options;
+    const { running, swim, echoes, joinProblems } = this.#options;
     const { join, gossipPort, dataPort, fastPathPort, underlayMtu } = running.now;
     const peers = this.#peers.list();
     const isAlone = !peers.some((peer) => peer.state === 'alive');
@@ -132,9 +142,7 @@ export class StatusFeature implements Feature {
         echoes: echoes(),
         tcpOnly: tcpOnly(swim),
         wasLate: swim.lag.punctualForMs(monotonicMs()) < probeRoundMs(swim),
-        encrypted: new Set(
-          networks().flatMap(({ name, encrypted, macs }) => (encrypted && macs !== undefined ? [name] : [])),
-        ),
+        encrypted: new Set(this.#usedEncrypted()),
         gossipPort,
         gossipPortOf: (name) => swim.member(name)?.addr.port,
         dataPort,
