@@ -24,11 +24,16 @@ interface Scene {
   readonly server: Guest;
 }
 
-async function startScene(t: Test, hostCount = 2): Promise<Scene & { first: UnitHost }> {
+async function startScene(
+  t: Test,
+  hostCount = 2,
+  initFlags: readonly string[] = [],
+): Promise<Scene & { first: UnitHost }> {
   const { testbed } = testbedFor(t);
   const units = await startUnitCluster(
     t,
     Array.from({ length: hostCount }, () => testbed.addHost()),
+    initFlags,
   );
   const [peer, unit] = units.slice(-2) as [UnitHost, UnitHost];
   await peer.overlayd('networks', 'create', 'blue', '--encrypted');
@@ -67,7 +72,8 @@ const runDirectly = ({ service }: UnitHost): string =>
   `ExecStart=\nExecStart=${process.execPath} ${MAIN} run --config ${service.systemd.directory}/overlayd.yaml`;
 
 unitTest('a stop leaves nothing, and the unit takes commands and signals', async (t) => {
-  const scene = await startScene(t);
+  // Until 0.10.0: the soak suite runs the previous release, in whose clusters "overlay" is unencrypted.
+  const scene = await startScene(t, 2, IS_SOAK ? ['--unencrypted'] : []);
   const { unit } = scene;
 
   await t.test('a reload reaches the daemon', async (sub) => {

@@ -98,22 +98,9 @@ netnsTest('rules that are stored with a network', ['iptables'], async (t) => {
         await until('the server listens', WAIT_MS, () => server.log().includes('ready'));
         const denials = async (): Promise<number> => (await b.status()).drops['policy-in'] ?? 0;
         const before = await denials();
-        const gossip = [
-          'INPUT',
-          '-p',
-          'udp',
-          '--dport',
-          '7946',
-          '-m',
-          'string',
-          '--algo',
-          'bm',
-          '--string',
-          'job',
-          '-j',
-          'DROP',
-        ];
-        const rules = [gossip, gossip.with(2, 'tcp')];
+        const rules = ['udp', 'tcp'].map((protocol) =>
+          `INPUT -p ${protocol} --dport 7946 -j DROP`.split(' '),
+        );
         for (const rule of rules) await b.host.exec(['iptables', '-I', ...rule]);
         const job = await attach(a, 'job', 'blue');
         await job.place.exec(['bash', '--norc', '-c', `printf first >/dev/udp/${db.ips[0]}/7`]);

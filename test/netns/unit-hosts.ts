@@ -178,10 +178,11 @@ export async function startUnitCluster(
   t: Test,
   hosts: readonly Host[],
   config: object = {},
+  initFlags: readonly string[] = [],
 ): Promise<UnitHost[]> {
   const units = await Promise.all(hosts.map((host) => UnitHost.start(t, host, config)));
   const [first, ...others] = units as [UnitHost, ...UnitHost[]];
-  await first.overlayd('init');
+  await first.overlayd('init', ...initFlags);
   for (const other of others) await other.overlayd('join', tokenIn(await first.overlayd('invite')));
   return units;
 }

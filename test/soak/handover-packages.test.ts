@@ -27,7 +27,7 @@ rootTest('an upgrade leaves a process that forwards', PROBLEM, async (t) => {
   const { a, b } = await startBareHosts(t, buildBoth, { system: DEBIAN });
   await Promise.all([shell(a, 'dpkg -i ./*.deb'), shell(b, 'dpkg -i old/*.deb')]);
   await shell(b, `printf '[Service]\\n%s\\n' "${HOLD}" | install -D -m 644 /dev/stdin ${DROP_IN}`);
-  await shell(b, `systemctl daemon-reload && overlayd join ${tokenIn(await shell(a, 'overlayd init'))}`);
+  await shell(a, `overlayd join ${tokenIn(await shell(b, 'systemctl daemon-reload && overlayd init'))}`);
   await shell(a, 'overlayd networks create blue --encrypted');
   for (const host of [a, b]) {
     await until('Docker has the network', WAIT_MS, async () =>
