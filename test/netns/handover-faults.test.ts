@@ -33,6 +33,7 @@ async function startScene(
   const units = await startUnitCluster(
     t,
     Array.from({ length: hostCount }, () => testbed.addHost()),
+    {},
     initFlags,
   );
   const [peer, unit] = units.slice(-2) as [UnitHost, UnitHost];
