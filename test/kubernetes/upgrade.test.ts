@@ -87,7 +87,7 @@ rootTest("the upgrade from the previous release's chart", problem, async (t) => 
 
   await t.test("the guide's command for the manifest puts an image on all Nodes", async (t) => {
     const guide = readFileSync(join(CHART, '../../docs/guides/kubernetes.md'), 'utf8');
-    const [command] = /^kubectl .*\|\n.* debug .*/m.exec(guide)!;
+    const [command] = /^kubectl .*\| \\\n.* debug .*/m.exec(guide)!;
     const { scratch } = cluster.testbed;
     const variables = [
       `PATH=${TOOLS}:${process.env['PATH']}`,

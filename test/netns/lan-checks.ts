@@ -22,7 +22,11 @@ const FAULTS = ['truncated', 'oversize', 'bad-offload', 'bad-source', 'arp-misma
   'write-failed',
   'fdb-full',
 ]);
-const UNRELAYED = ['relay-unknown', 'relay-refused', 'relay-loop'];
+/**
+ * Only control messages are dropped for these reasons: probes through a host that does not relay yet, and
+ * messages from a host that is not known yet. Encrypted frames need a session, and so come from known hosts.
+ */
+const CONTROL_DROPS = ['relay-unknown', 'relay-refused', 'relay-loop', 'not-a-member'];
 /** In which a second copy of a datagram would have come. */
 const SECOND_COPY_MS = 300;
 const IPV4_ICMP_HEADERS = 28;
@@ -55,40 +59,23 @@ async function accounts({ daemons }: Cluster): Promise<[sent: number, taken: num
     texts.reduce((all, text) => all + Number(text.split(`${metric} `)[1]?.split('\n')[0] ?? 0), 0);
   const taken = sum('overlayd_frames_total{direction="from_tunnel"}');
   const punted = sum('overlayd_verdicts_total{verdict="punted"}');
-  // After a late answer control probes by other hosts, which may not relay yet.
-  const unrelayed = UNRELAYED.reduce(
+  const refused = CONTROL_DROPS.reduce(
     (all, reason) => all + sum(`overlayd_drops_total{reason="${reason}"}`),
     0,
   );
-  return [sum('overlayd_frames_total{direction="to_tunnel"}'), taken - punted - unrelayed];
-}
-
-/**
- * The same when nothing is on its way: what was sent, but not counted as taken in yet, would be missed for
- * good.
- */
-async function restingAccounts(cluster: Cluster): Promise<[sent: number, taken: number]> {
-  let last = await accounts(cluster);
-  await until('nothing is on its way', 20_000, async () => {
-    const before = last;
-    last = await accounts(cluster);
-    return last[0] === before[0] && last[1] === before[1];
-  });
-  return last;
+  return [sum('overlayd_frames_total{direction="to_tunnel"}'), taken - punted - refused];
 }
 
 /** Of light traffic, every datagram that one host sent was taken in by another, and none twice. */
 async function checkAccounts(t: Test, cluster: Cluster, work: () => Promise<void>): Promise<void> {
-  // Before that, some came from hosts that were not known yet.
   await until('every host knows where the others are', 10_000, async () => {
     const peers = await Promise.all(cluster.daemons.map((daemon) => daemon.peers()));
     return peers.flat().every(({ pathMtu }) => pathMtu !== undefined);
   });
-  const before = await restingAccounts(cluster);
   await work();
   let sums = [0, 0];
   await until('as many datagrams came in as went out', 10_000, async () => {
-    sums = (await accounts(cluster)).map((now, i) => now - (before[i] ?? 0));
+    sums = await accounts(cluster);
     return sums[0] === sums[1];
   }).catch(() => undefined);
   t.ok((sums[0] ?? 0) > 0, 'the traffic went through the tunnel');
