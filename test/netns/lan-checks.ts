@@ -72,13 +72,14 @@ async function checkAccounts(t: Test, cluster: Cluster, work: () => Promise<void
     const peers = await Promise.all(cluster.daemons.map((daemon) => daemon.peers()));
     return peers.flat().every(({ pathMtu }) => pathMtu !== undefined);
   });
+  const [sentBefore] = await accounts(cluster);
   await work();
   let sums = [0, 0];
   await until('as many datagrams came in as went out', 10_000, async () => {
     sums = await accounts(cluster);
     return sums[0] === sums[1];
   }).catch(() => undefined);
-  t.ok((sums[0] ?? 0) > 0, 'the traffic went through the tunnel');
+  t.ok((sums[0] ?? 0) > sentBefore, 'the traffic went through the tunnel');
   const drops = await Promise.all(cluster.daemons.map(async (daemon) => (await daemon.status()).drops));
   t.equal(sums[1], sums[0], 'datagrams taken in by all hosts = datagrams sent by all hosts', { drops });
 }
