@@ -33,8 +33,8 @@ function predecessorOf(version: string, changelog: string): string | undefined {
 
 void t.test('no code is left whose "Until" comment names this version or an earlier one', async (t) => {
   // A source archive has no git repository that could list the files.
-  const files = globSync(['**', '.ci/*', '.github/**'], { cwd: ROOT, exclude: NOT_SOURCE }).filter((file) =>
-    statSync(ROOT + file, { throwIfNoEntry: false })?.isFile(),
+  const files = globSync(['**', '.*', '.{ci,github,oxlint}/**'], { cwd: ROOT, exclude: NOT_SOURCE }).filter(
+    (file) => statSync(ROOT + file, { throwIfNoEntry: false })?.isFile(),
   );
   for (const file of ['proto/versions.ts', 'packaging/host.sh', '.ci/run']) t.ok(files.includes(file), file);
   t.strictSame(
