@@ -21,8 +21,8 @@ import { egressRoutes, isNamedPrefix, prefixesOf } from '../networks/egress-via.
 import type { PolicedEndpoint, PolicyEnforcer } from '../policy/interface.ts';
 import { daemonConfigOf, reachableServers } from './docker-servers.ts';
 import type { DockerServers } from './docker-servers.ts';
-import { SERVERS_MAX } from './host-servers.ts';
-import type { HostServers } from './host-servers.ts';
+import { SERVERS_MAX } from '../../platform/io/host-servers.ts';
+import type { HostServers } from '../../platform/io/host-servers.ts';
 import type { Interception } from './interception.ts';
 
 export interface DockerPathsOptions {
@@ -34,7 +34,7 @@ export interface DockerPathsOptions {
   /** Whether this host gives the network with this ID outbound access. */
   readonly hasOutboundAccess: (network: string) => boolean;
   readonly dockerServers: Pick<DockerServers, 'of'>;
-  readonly hostServers: Pick<HostServers, 'current' | 'upstream'>;
+  readonly hostServers: Pick<HostServers, 'current' | 'all'>;
 }
 
 type Client = Pick<Interception, 'netns' | 'container'>;
@@ -122,7 +122,7 @@ export class DockerPaths {
   /** A server in a named prefix of `egress-via` is the machine behind the egress host. */
   #areServersOfHost(client: Client, servers: readonly string[], destinations: readonly string[]): boolean {
     const { hostServers } = this.#options;
-    const ofHost = [...hostServers.current(), ...hostServers.upstream(), ...this.#configuredServers(client)];
+    const ofHost = [...hostServers.all(), ...this.#configuredServers(client)];
     const prefixes = destinations.filter(isNamedPrefix);
 
     return servers.every((ip) => ofHost.includes(ip) && !prefixes.some((prefix) => cidrContains(prefix, ip)));

@@ -38,7 +38,7 @@ import { DockerPaths } from './docker-paths.ts';
 import { DockerServers } from './docker-servers.ts';
 import { GatewayResolver } from './gateway-resolver.ts';
 import { HostForwarder } from './host-forwarder.ts';
-import { HostServers } from './host-servers.ts';
+import { HostServers } from '../../platform/io/host-servers.ts';
 import { hasRuntimeRestarted, isProvisional, isReady, isReusable } from './interception.ts';
 import type { Interception } from './interception.ts';
 import { KeptSockets } from './kept-sockets.ts';

@@ -18,8 +18,8 @@ import type { Transport } from '../../../proto/names/message.ts';
 import { hasFreeSlot } from '../../platform/base/findings/limits.ts';
 import { ipFamily } from '../../platform/config/address.ts';
 import type { Upstream } from './container-queries.ts';
-import { SERVERS_MAX } from './host-servers.ts';
-import type { HostServers } from './host-servers.ts';
+import { SERVERS_MAX } from '../../platform/io/host-servers.ts';
+import type { HostServers } from '../../platform/io/host-servers.ts';
 import { exchangeOverTcp } from './tcp-forwarder.ts';
 
 /** The third server is then asked before the container gives up, which most clients do after 5 s. */

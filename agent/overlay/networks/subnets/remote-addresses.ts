@@ -7,7 +7,7 @@ import { readFileSync } from 'node:fs';
 import { bytesToIp } from '../../../../proto/address.ts';
 import { canonicalIp } from '../../../platform/config/address.ts';
 import { procNetBytes } from '../../../platform/io/sockets/proc-net.ts';
-import { RESOLV_CONF, nameServersIn } from '../../../platform/io/resolv-conf.ts';
+import { HostServers } from '../../../platform/io/host-servers.ts';
 
 const CONNECTIONS = ['/proc/self/net/tcp', '/proc/self/net/tcp6'];
 const ESTABLISHED = '01';
@@ -29,6 +29,6 @@ export function remoteAddresses(
     const [, address] = /^([0-9A-F]{8}|[0-9A-F]{32}):/.exec(remote) ?? [];
     return state === ESTABLISHED && address !== undefined ? (bytesToIp(procNetBytes(address)) ?? []) : [];
   });
-  const resolvers = nameServersIn(text(RESOLV_CONF)).flatMap((server) => canonicalIp(server) ?? []);
+  const resolvers = new HostServers(read).all().flatMap((server) => canonicalIp(server) ?? []);
   return [...new Set([...peers, ...resolvers])];
 }

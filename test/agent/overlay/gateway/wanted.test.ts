@@ -151,3 +151,21 @@ void t.test('whom the host talks to', async (sub) => {
   };
   sub.same(remoteAddresses(refuse), []);
 });
+
+void t.test('the host depends on the DNS servers behind its local stub', async (sub) => {
+  for (const upstream of [
+    '/run/systemd/resolve/resolv.conf',
+    '/run/NetworkManager/no-stub-resolv.conf',
+    '/run/dnsmasq/resolv.conf',
+  ]) {
+    const files: Readonly<Record<string, string>> = {
+      '/etc/resolv.conf': 'nameserver 127.0.0.53\n',
+      [upstream]: '# nameserver 10.60.0.1\nnameserver 10.59.208.53\n',
+    };
+    sub.same(
+      remoteAddresses((path) => files[path] ?? ''),
+      ['127.0.0.53', '10.59.208.53'],
+      upstream,
+    );
+  }
+});

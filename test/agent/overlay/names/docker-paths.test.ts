@@ -28,7 +28,7 @@ function leavesFromHost(scene: Scene): boolean {
     endpointsIn: () => [{ ...compiled, network, mode: 'labels' }],
     hasOutboundAccess: () => true,
     dockerServers: { of: () => daemonJson },
-    hostServers: { current: () => [resolvConf], upstream: () => [PROVIDER] },
+    hostServers: { current: () => [resolvConf], all: () => [resolvConf, PROVIDER] },
   } as unknown as DockerPathsOptions);
 
   const container = { dnsServers } as Container;
