@@ -23,7 +23,7 @@ export interface Export {
 const HEADER =
   ' The networks of an overlayd cluster. "overlayd apply FILE --dry-run" compares a cluster with it.';
 /** Terminals and editors would hide or replace these characters. */
-const INVISIBLE = /[\u007f-\u00a0\u2028-\u202e\u2066-\u2069\ufeff]/g;
+const INVISIBLE = /[\u007f-\u00a0\u2028-\u202e\u2066-\u2069\ufeff\ufffd]/g;
 
 /** Throws OverlaydError. */
 export function exportCluster(cluster: Cluster): Export {

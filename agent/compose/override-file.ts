@@ -55,7 +55,7 @@ function authorAt(path: string): ReturnType<typeof authorOf> {
   try {
     const entry = lstatSync(path, { throwIfNoEntry: false });
     if (entry === undefined) return 'overlayd';
-    return entry.isFile() ? authorOf(readFileSync(path, 'utf8')) : 'user';
+    return entry.isFile() ? authorOf(readFileSync(path)) : 'user';
   } catch (cause) {
     throw fileError('read', path, cause);
   }

@@ -7,6 +7,7 @@
 import { createHash } from 'node:crypto';
 import { Document, Scalar } from 'yaml';
 import { printable } from '../platform/cli/output.ts';
+import { decodeText } from '../platform/config/files/text.ts';
 import { ENDPOINT_LABEL, SERVICE_LABEL, labelledService } from '../overlay/endpoints/service-role.ts';
 import type { ProjectNetwork } from './networks.ts';
 import type { PlacedService } from './placement.ts';
@@ -42,7 +43,7 @@ export function overrideText({ host, services, networks, projectName, command }:
 
   const body = [
     `# This file is only for the host ${host}, so keep it out of version control.\n`,
-    `# After each change of the project, run: ${printable(command).replaceAll(/[\u2028\u2029]/g, ' ')}\n`,
+    `# After each change of the project, run: ${printable(command).replaceAll(/[\u00a0\u2028\u2029]/g, ' ')}\n`,
     // Some versions of Compose read YAML 1.1, in which a name such as "no" needs quotes.
     new Document(content, { compat: 'yaml-1.1' }).toString({ lineWidth: 0, singleQuote: true }),
   ].join('');
@@ -78,9 +79,10 @@ function withoutReference(key: ContainerReference['key']): Scalar | string {
   return key === 'network_mode' ? 'none' : Object.assign(new Scalar(null), { tag: '!reset' });
 }
 
-/** Git or an editor may have changed the line ends of a generated file, or added a byte order mark. */
-export function authorOf(text: string): 'overlayd' | 'both' | 'user' {
-  const [first = '', ...rest] = text.replace(/^\uFEFF/, '').split(/\r?\n/);
+/** Git or an editor may have changed the line ends or the encoding of a generated file. */
+export function authorOf(bytes: Uint8Array): 'overlayd' | 'both' | 'user' {
+  const text = decodeText(bytes);
+  const [first = '', ...rest] = text.split('\n');
   if (first === MARKER + checksumOf(rest.join('\n'))) return 'overlayd';
   return text.includes(MARKER) ? 'both' : 'user';
 }

@@ -65,7 +65,7 @@ netnsTest('rules that are stored with a network', ['iptables'], async (t) => {
       { length: 2_000 },
       (_, i) => `  service-${i}: { labels: [overlayd.allow=client-${i}:8080] }\n`,
     );
-    writeFileSync(file, Buffer.from((RULES + more.join('')).replaceAll('\n', '\r\n'), 'utf16le'));
+    writeFileSync(file, Buffer.from(`\ufeff${RULES}${more.join('')}`.replaceAll('\n', '\r\n'), 'utf16le'));
     await until(
       'both hosts confirm',
       WAIT_MS,

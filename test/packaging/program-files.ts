@@ -18,6 +18,7 @@ export function checkProgramFiles(t: Test, directory: string, nodeMajor: number)
   for (const name of [
     '@dagrejs/dagre',
     '@dagrejs/graphlib',
+    '@exodus/bytes',
     'assemblyscript',
     'fastify',
     'libsodium',

@@ -4,6 +4,7 @@ import { readFileSync, writeFileSync } from 'node:fs';
 import type { Command } from 'commander';
 import { listedHosts } from '../../platform/base/findings/limits.ts';
 import { readKeyringFile } from '../../platform/config/files/keyring-file.ts';
+import { operatorLines } from '../../platform/config/files/operator-file.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { reasonOf } from '../../platform/base/reason.ts';
 import type { KeyringEntry } from './schemas.ts';
@@ -107,7 +108,10 @@ function newKey({ file, generate }: AddOptions): string {
     if (file !== undefined) writeNew(file, key);
     return key;
   }
-  if (file === undefined) return readFileSync(0, 'utf8').trim();
+  if (file === undefined) {
+    const lines = operatorLines(readFileSync(0), 'stdin', 'KEYRING');
+    return lines.map(({ text }) => text).join('\n');
+  }
   const [key, ...more] = readKeyringFile(file);
   if (key === undefined || more.length > 0) {
     throw new OverlaydError('OVL_KEYRING_INVALID', `${file} has ${more.length + 1} keys`, {

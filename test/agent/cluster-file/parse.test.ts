@@ -3,6 +3,7 @@ import { writeFileSync } from 'node:fs';
 import t from 'tap';
 import { parse } from 'yaml';
 import { z } from 'zod';
+import { exportYaml } from '../../../agent/cluster-file/export.ts';
 import { parseClusterFile } from '../../../agent/cluster-file/parse.ts';
 import { OverlaydError, sentence } from '../../../agent/platform/base/errors.ts';
 import { DocumentedCommands } from '../../docker/documented.ts';
@@ -133,6 +134,23 @@ await t.test('the command reads a file in UTF-16 with CRLF, before it needs a da
 
   test.match(await inProcess(['apply', path]), { status: 2, stderr: /line 9: unknown key "mut"/ });
   test.match(await inProcess(['apply', `${path}.missing`]), { status: 2, stderr: /cannot read/ });
+});
+
+await t.test('the commands refuse a value in Windows-1252', async (test) => {
+  const path = `${directoryOf(test)}/cluster.yaml`;
+  const stderr = /line 4: .* not UTF-8, .* Windows-1252.*Save the file as UTF-8/s;
+
+  writeFileSync(path, '# Büro\r\nnetworks:\r\n  office:\r\n    labels: { owner: Büro Süd }\r\n', 'latin1');
+  test.match(await inProcess(['apply', path]), { status: 2, stderr });
+
+  writeFileSync(path, '# Büro\nservices:\n  db:\n    labels: [overlayd.allow=büro]\n', 'latin1');
+  test.match(await inProcess(['policy', 'apply', 'office', path]), { status: 2, stderr });
+});
+
+await t.test('a label that was stored with a replacement character survives an export', async (test) => {
+  const labels = new Map([['labels', new Map([['owner', 'B\ufffdro']])]]);
+  const text = exportYaml({ content: new Map([['networks', new Map([['office', labels]])]]), warnings: [] });
+  test.match(read(text), [{ labels: { owner: 'B\ufffdro' } }]);
 });
 
 await t.test('the JSON Schema accepts the file, and finds its mistakes', async (test) => {

@@ -52,10 +52,15 @@ void tap.test('a file name stays in its comment', async (t) => {
 
 void tap.test('the author of a file', async (t) => {
   const text = textFor({ db: on('b') });
-  t.equal(authorOf(text), 'overlayd');
-  t.equal(authorOf(`\uFEFF${text.replaceAll('\n', '\r\n')}\r\n`), 'overlayd');
-  t.equal(authorOf(text.replace('scale: 0', 'scale: 1')), 'both');
-  t.equal(authorOf(`# mine\n${text}`), 'both');
-  t.equal(authorOf('services: {}\n'), 'user');
-  t.equal(authorOf(''), 'user');
+  const author = (content: string, encoding?: BufferEncoding): string =>
+    authorOf(Buffer.from(content, encoding));
+  const windows = `\uFEFF${text.replaceAll('\n', '\r\n')}\r\n`;
+  t.equal(author(text), 'overlayd');
+  t.equal(author(windows), 'overlayd');
+  t.equal(author(windows, 'utf16le'), 'overlayd');
+  t.equal(author(textFor({ db: on('b') }, 'overlayd compose -f a\u00a0b.yaml')), 'overlayd');
+  t.equal(author(text.replace('scale: 0', 'scale: 1')), 'both');
+  t.equal(author(`# mine\n${text}`), 'both');
+  t.equal(author('services: {}\n'), 'user');
+  t.equal(author(''), 'user');
 });

@@ -13,6 +13,7 @@ import { EXIT } from '../../../platform/cli/context.ts';
 import type { CliContext } from '../../../platform/cli/context.ts';
 import { printJson, printable } from '../../../platform/cli/output.ts';
 import { parseHostPort } from '../../../platform/config/address.ts';
+import { decodeText } from '../../../platform/config/files/text.ts';
 import { findToken, isTokenText, readToken } from '../../../platform/config/token.ts';
 import { gossipApi } from '../../gossip/api.ts';
 import { clusterApi } from '../api.ts';
@@ -34,7 +35,7 @@ const WAIT_MS = 30_000;
 const NAME_WAIT_MS = 15 * 60_000;
 const POLL_MS = 250;
 /** Enough for a token in a page of other text. Guards against a device or a large file on stdin. */
-const STDIN_MAX_CHARS = 65_536;
+const STDIN_MAX_BYTES = 65_536;
 
 const BEHIND_ROUTER = `This host is behind a router, so only encrypted networks lead to it.
 On a cloud machine with its own public address, open overlayd's ports in its firewall and security group instead.
@@ -77,12 +78,12 @@ export function joinCommand(context: CliContext): Command {
 }
 
 async function readStdin(): Promise<string> {
-  let text = '';
-  for await (const chunk of process.stdin.setEncoding('utf8')) {
-    text += String(chunk);
-    if (text.length > STDIN_MAX_CHARS || (process.stdin.isTTY && isTokenText(text))) break;
+  let bytes = Buffer.alloc(0);
+  for await (const chunk of process.stdin as AsyncIterable<Buffer>) {
+    bytes = Buffer.concat([bytes, chunk]);
+    if (bytes.length > STDIN_MAX_BYTES || (process.stdin.isTTY && isTokenText(decodeText(bytes)))) break;
   }
-  return text.trim();
+  return decodeText(bytes).trim();
 }
 
 async function joinWithToken(context: CliContext, options: JoinOptions, token: string): Promise<void> {

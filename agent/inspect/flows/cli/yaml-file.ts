@@ -19,6 +19,7 @@ export interface Field {
 /** Bounds the work that aliases can cause. */
 const FIELDS_MAX = 200_000;
 const MERGES_MAX = 16;
+const SYNTAX_HINT = 'Correct the YAML. A list that begins with "*" or "[" needs quotes.';
 
 export class YamlFile {
   readonly #source: string;
@@ -35,8 +36,10 @@ export class YamlFile {
     this.#code = code;
     this.#raw = text;
     // In this schema every scalar is text, so `007` and `no` stay names.
-    this.#document = parseYaml(text, { lineCounter: this.#lines, schema: 'failsafe' }, (offset, message) =>
-      this.error(offset, message, 'Correct the YAML. A list that begins with "*" or "[" needs quotes.'),
+    this.#document = parseYaml(
+      text,
+      { lineCounter: this.#lines, schema: 'failsafe' },
+      (offset, message, hint) => this.error(offset, message, hint ?? SYNTAX_HINT),
     );
     this.#findAnchors();
   }

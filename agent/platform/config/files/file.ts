@@ -40,7 +40,8 @@ export function parseConfigFile(text: string, path: string): ConfigFile {
   };
   if (hasTooManyTokens(text))
     throw configError([{ where: path, message: 'the file has too many keys, items or levels of nesting' }]);
-  const refusal = (offset: number, message: string): Error => configError([{ where: at(offset), message }]);
+  const refusal = (offset: number, message: string, hint?: string): Error =>
+    configError([{ where: at(offset), message }], hint);
   const document = parseYaml(text, { lineCounter: lines }, refusal);
   refuseRepeatedKeys(document, refusal);
   keepTextSpelling(document);

@@ -1,7 +1,7 @@
 import { closeSync, fstatSync, openSync, readFileSync } from 'node:fs';
 import { OverlaydError } from '../../base/errors.ts';
 import { reasonOf } from '../../base/reason.ts';
-import { decodeText } from './text.ts';
+import { ENCODING_HINT, decodeText, findUndecodable } from './text.ts';
 
 /**
  * A file written by the operator that decides whom to trust: one entry per line; empty lines are ignored, and
@@ -30,6 +30,21 @@ export interface OperatorLine {
   readonly where: string;
 }
 
+/** `source` names the file in errors, whose code is OVL_code_INVALID. Throws OverlaydError. */
+export function operatorLines(bytes: Uint8Array, source: string, code: string): OperatorLine[] {
+  return decodeText(bytes)
+    .split('\n')
+    .flatMap((line, index) => {
+      const text = line.replace(/(^|\s)#.*/s, '').trim();
+      const where = `${source}:${index + 1}`;
+      const undecodable = findUndecodable(text);
+      if (undecodable === undefined) return text === '' ? [] : { text, where };
+
+      const options = { hint: ENCODING_HINT, exitCode: 2 } as const;
+      throw new OverlaydError(`OVL_${code}_INVALID`, `${where}: ${undecodable.message}`, options);
+    });
+}
+
 export class OperatorFile {
   readonly #path: string;
   readonly #rules: OperatorFileRules;
@@ -41,16 +56,10 @@ export class OperatorFile {
 
   /** Throws OverlaydError, which never quotes the file. */
   lines(): OperatorLine[] {
-    return this.#read()
-      .split('\n')
-      .map((line, index) => ({
-        text: line.replace(/(^|\s)#.*/s, '').trim(),
-        where: `${this.#path}:${index + 1}`,
-      }))
-      .filter(({ text }) => text !== '');
+    return operatorLines(this.#read(), this.#path, this.#rules.code);
   }
 
-  #read(): string {
+  #read(): Uint8Array {
     const { maxBytes, forbidden, noFileHint, tooLargeHint } = this.#rules;
     const fd = this.#open();
     try {
@@ -58,7 +67,7 @@ export class OperatorFile {
       if (!stat.isFile()) throw this.#invalid('not a regular file', noFileHint);
       if ((stat.mode & forbidden) !== 0) throw this.#exposed(stat.mode & 0o777);
       if (stat.size > maxBytes) throw this.#invalid(`${stat.size} bytes is too large`, tooLargeHint);
-      return decodeText(readFileSync(fd));
+      return readFileSync(fd);
     } finally {
       closeSync(fd);
     }

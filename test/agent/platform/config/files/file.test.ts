@@ -131,18 +131,39 @@ void tap.test('encodings and line ends', async (t) => {
   const directory = t.testdir({});
   const file = join(directory, 'o.yaml');
   const text = '# für h1\r\nworkers:\u00a02\r\njoin: [a]\r\n';
-  const wide = Buffer.from(text, 'utf16le');
+  const wide = Buffer.from(`\ufeff${text}`, 'utf16le');
   const forms = {
     'a byte-order mark': Buffer.from(`\ufeff${text}`),
     'CR alone': Buffer.from(text.replaceAll('\n', '')),
-    'UTF-16': Buffer.from(`\ufeff${text}`, 'utf16le'),
-    'UTF-16 without a mark': wide,
+    'UTF-16': wide,
+    'Windows-1252 in comments': Buffer.from('# für h1\nworkers: 2 # Büro\njoin: [a] #ü', 'latin1'),
     'UTF-16, big end first': Buffer.from(wide).swap16(),
   };
   for (const [name, bytes] of Object.entries(forms)) {
     writeFileSync(file, bytes);
     t.strictSame(readConfigFile(file).values, { workers: 2, join: ['a'] }, name);
   }
+});
+
+void tap.test('a key or value with undecodable bytes is refused with its line', async (t) => {
+  const file = join(t.testdir({}), 'o.yaml');
+  const refuses = (bytes: Uint8Array, message: RegExp): void => {
+    writeFileSync(file, bytes);
+    t.throws(() => readConfigFile(file), { message, hint: /as UTF-8/, exitCode: 2 });
+  };
+
+  for (const line of ['state-dir: /srv/Büro', 'state-dir: "/srv/ #ü"', 'wörkers: 2', 'join: [a, ü]'])
+    refuses(Buffer.from(`# für h1\r\n${line}\r\n`, 'latin1'), /o\.yaml:2:\d+: .* probably Windows-1252/);
+  refuses(Buffer.from('state-dir: >-\n  /srv\n  # ü\n', 'latin1'), /o\.yaml:3:5: .* not UTF-8/);
+
+  for (const text of ['workers: 2\n', '# h1\nworkers: 2\n']) {
+    const wide = Buffer.from(text, 'utf16le');
+    for (const bytes of [wide, Buffer.from(wide).swap16()])
+      refuses(bytes, /UTF-16 without a byte order mark/);
+  }
+
+  writeFileSync(file, 'state-dir: /srv/Büro\n');
+  t.strictSame(readConfigFile(file).values, { 'state-dir': '/srv/Büro' });
 });
 
 void tap.test('what is no YAML says where', async (t) => {

@@ -18,6 +18,17 @@ void tap.test('one NAME KEY a line, admins marked, with comments', async (t) => 
   );
 });
 
+void tap.test('undecodable bytes do no harm in a comment, and are refused elsewhere', async (t) => {
+  const file = join(t.testdir({}), 'identities');
+  const save = (text: string): void => writeFileSync(file, text, { encoding: 'latin1', mode: 0o644 });
+
+  save(`# Büro\na ${key(1)} # Süd\n`);
+  t.same([...readIdentitiesFile(file).keys()], ['a']);
+
+  save(`# Büro\nsüd ${key(1)}\n`);
+  t.throws(() => readIdentitiesFile(file), { message: /identities:2: .* Windows-1252/, hint: /as UTF-8/ });
+});
+
 void tap.test('each fault: what, where and the fix', async (t) => {
   const file = join(t.testdir({}), 'identities');
   const refused = (text: string): OverlaydError => {
