@@ -32,8 +32,11 @@ export interface HandOutOptions {
 const REQUEST_MS = 10_000;
 /** The further wait for a donor that many new hosts ask at once. Docker gives up after 30 s in all. */
 const BUSY_MS = 15_000;
-/** A container that moves may start here before its former host has withdrawn its record. */
-const WITHDRAWAL_MS = 500;
+/**
+ * A container that moves may start here before its former host has withdrawn its record, or before the owner
+ * of its address has noticed that. Only after this part of `REQUEST_MS` is the address refused as taken.
+ */
+export const WITHDRAWAL_MS = 4_000;
 /** Default size of a block for Docker, as a power of two. */
 const DOCKER_BITS = 8;
 const DOCKER_MIN_BITS = 3;
@@ -52,14 +55,13 @@ export class HandOut {
     const suffix = `/${widthOf(pool.family) - pool.subnet.bits}`;
     if (options.purpose === 'gateway') return `${gatewayOf(pool, options.address)}${suffix}`;
     const address = options.address === undefined ? undefined : readAddress(pool, options.address);
-    if (address !== undefined && this.#liveOwner(pool, address) !== undefined)
-      await pool.until(
-        () => (this.#liveOwner(pool, address) === undefined ? true : undefined),
-        WITHDRAWAL_MS,
-      );
+    const mayMove = address !== undefined && isNew(options);
     const take = (): bigint | undefined => this.#take(pool, address, options);
     const found =
-      (await pool.until(take, REQUEST_MS)) ??
+      (mayMove
+        ? await pool.until(() => this.#takeMoved(pool, address, options), WITHDRAWAL_MS)
+        : undefined) ??
+      (await pool.until(take, mayMove ? REQUEST_MS - WITHDRAWAL_MS : REQUEST_MS)) ??
       (pool.hasBusyDonor ? await pool.until(take, BUSY_MS) : undefined);
     if (found !== undefined) return `${pool.text(found)}${suffix}`;
     // The network was created on several hosts at once, and another host's definition won: its pool replaces
@@ -71,22 +73,33 @@ export class HandOut {
     throw error;
   }
 
+  /** Like `#take`, but waits while another host announces the address or refuses it as taken. */
+  #takeMoved(pool: NetworkPool, address: bigint, options: AddressRequest): bigint | undefined {
+    if (this.#liveOwner(pool, address) === undefined) return this.#take(pool, address, options, true);
+    // A change of the endpoints does not wake the pool.
+    this.#options.clock.soon();
+    return undefined;
+  }
+
   /** undefined: other hosts are being asked. */
-  #take(pool: NetworkPool, address: bigint | undefined, options: AddressRequest): bigint | undefined {
+  #take(
+    pool: NetworkPool,
+    address: bigint | undefined,
+    options: AddressRequest,
+    mayMove = false,
+  ): bigint | undefined {
     const { clock } = this.#options;
     const now = clock.now();
-    // A new endpoint cannot be using the address yet.
-    const isNew = (options.purpose ?? 'endpoint') === 'endpoint';
     const taking = takeFromPodCidr(pool, address, options) ?? pool.pool.take(now, address, options);
     if ('reason' in taking) {
       if (taking.reason !== 'wait') throw refusalOf(pool, address!, taking.reason);
-      if (address !== undefined) this.#checkElsewhere(pool, address);
+      if (address !== undefined) this.#checkElsewhere(pool, address, mayMove);
       clock.soon();
       return undefined;
     }
     // Saved before it is returned; released again on failure.
     try {
-      if (address !== undefined && isNew) {
+      if (address !== undefined && isNew(options)) {
         this.#refuseSeen(pool, address);
         pool.pool.space.noteStatic(address);
       }
@@ -100,14 +113,15 @@ export class HandOut {
   }
 
   /** Throws if another host refused because the address is in use, or announces an endpoint with it. */
-  #checkElsewhere(pool: NetworkPool, address: bigint): void {
+  #checkElsewhere(pool: NetworkPool, address: bigint, mayMove: boolean): void {
     const refused = [...pool.pool.refusals].find(([, reason]) => reason === 'address-taken')?.[0];
     const host = this.#seenOn(pool, address)?.owner ?? refused;
     if (host === undefined) return;
     const docker = pool.pool.view.peers.get(host)?.allocation?.allocation.docker ?? [];
+    const isForDocker = anyHolds(docker, address);
+    if (mayMove && !isForDocker) return;
     pool.pool.stopAsking();
-    if (anyHolds(docker, address)) throw keptForDocker(pool, address, host);
-    throw takenOn(pool, address, host);
+    throw (isForDocker ? keptForDocker : takenOn)(pool, address, host);
   }
 
   /**
@@ -223,6 +237,11 @@ export class HandOut {
     pool.save(now);
     return pool.blockText(block);
   }
+}
+
+/** A new endpoint cannot be using its address yet. */
+function isNew({ purpose = 'endpoint' }: AddressRequest): boolean {
+  return purpose === 'endpoint';
 }
 
 /** The preferred size, and the smallest one to accept. */

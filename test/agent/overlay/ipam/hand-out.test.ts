@@ -7,6 +7,7 @@ import type { Refusal } from '../../../../proto/ipam/ask.ts';
 import { parseAddress } from '../../../../proto/ipam/block.ts';
 import { capacityFindings } from '../../../../agent/overlay/ipam/capacity.ts';
 import { seenAddresses } from '../../../../agent/overlay/ipam/collisions.ts';
+import { WITHDRAWAL_MS } from '../../../../agent/overlay/ipam/hand-out.ts';
 import type { HandOut } from '../../../../agent/overlay/ipam/hand-out.ts';
 import { noAddressError } from '../../../../agent/overlay/ipam/refusals.ts';
 import { BLUE, PoolHosts, twoHosts } from './pool-hosts.ts';
@@ -16,10 +17,11 @@ const ipv4 = { family: 4 } as const;
 /**
  * Asks for an address that another host announces, and lets the time pass in which that could withdraw it.
  */
-function unwithdrawn(ask: () => Promise<string>): Promise<string> {
+function unwithdrawn(ask: () => Promise<string>, meanwhile?: () => void): Promise<string> {
   mock.timers.enable({ apis: ['setTimeout'] });
   const asked = ask();
-  mock.timers.tick(500);
+  meanwhile?.();
+  mock.timers.tick(WITHDRAWAL_MS);
   mock.timers.reset();
   return asked;
 }
@@ -65,13 +67,15 @@ void t.test('what another host took over meanwhile is not ours again by a restar
 void t.test('an address that is in use elsewhere is refused, with the host that has it', async (test) => {
   const { cluster, a, atB } = await twoHosts(test.testdir());
   const [ip = ''] = atB.split('/');
-  const asked = test.rejects(a.handOut.request('blue', { family: 4, address: ip }), {
+  const asked = unwithdrawn(
+    () => a.handOut.request('blue', { family: 4, address: ip }),
+    () => cluster.run(3_000),
+  );
+  await test.rejects(asked, {
     code: 'OVL_ADDRESS_TAKEN',
     message: `${ip} of "blue" is taken: it is in use on b`,
     hint: /Choose another address/,
   });
-  cluster.run(3_000);
-  await asked;
   cluster.endpoint('c', 1, '10.42.0.201');
   await test.rejects(
     unwithdrawn(() => a.handOut.request('blue', { family: 4, address: '10.42.0.201' })),
@@ -122,6 +126,20 @@ void t.test(
     test.equal(await asked, '10.42.0.9/24');
   },
 );
+
+void t.test('a container moves although the owner of its address still lists it', async (test) => {
+  const { cluster, a, b } = await twoHosts(test.testdir());
+  cluster.endpoint('b', 1, '10.42.0.222');
+  b.pool.pool.space.setSeen(seenAddresses(b.pool, cluster.endpoints));
+  cluster.endpoints = [];
+  const asked = a.handOut.request('blue', { family: 4, address: '10.42.0.222' });
+  cluster.run(1_000);
+  test.strictSame([...a.pool.pool.refusals], [['b', 'address-taken']]);
+
+  b.pool.pool.space.setSeen(new Map());
+  cluster.run(2_000);
+  test.equal(await asked, '10.42.0.222/24');
+});
 
 void t.test(
   'an address that was seen on no other host than the one that asks comes over, too',
