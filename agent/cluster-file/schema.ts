@@ -23,9 +23,9 @@ const OPT_SETTINGS = {
 const oneOrSeveral = (item: z.ZodType): z.ZodType => z.union([item, z.array(item)]);
 
 function optionSchema(key: OptionKey): z.ZodType {
-  const { parse, values, default: unset = DEFAULT_WORD } = NETWORK_OPTIONS[key];
+  const { parse, values, storesDefault, default: unset = DEFAULT_WORD } = NETWORK_OPTIONS[key];
   const help = values.map((choice) => `${choice.value}: ${choice.help}`).join('. ');
-  const choices = [unset, ...values.map(({ value }) => value)];
+  const choices = [unset, ...values.map(({ value }) => value), ...(storesDefault ? [DEFAULT_WORD] : [])];
 
   return (parse === undefined ? z.literal(choices) : oneOrSeveral(z.string())).describe(help);
 }

@@ -4,10 +4,15 @@
  * the next run finds the rest by comparing again.
  */
 import { valueLevel } from '../../proto/networks/options.ts';
-import type { PolicyMode } from '../../proto/policy/declared.ts';
 import { revisionOf } from '../../proto/policy/rule-set-record.ts';
 import type { RuleEntry } from '../../proto/policy/stored-rules.ts';
-import { NETWORK_OPTIONS, UPDATABLE_KEYS, optionOf, updateValueOf } from '../overlay/networks/options.ts';
+import {
+  NETWORK_OPTIONS,
+  UPDATABLE_KEYS,
+  modeOfUpdate,
+  optionOf,
+  updateValueOf,
+} from '../overlay/networks/options.ts';
 import type { NetworkUpdate, OptionKey } from '../overlay/networks/options.ts';
 import { COMMAND_PORTS_MAX } from '../overlay/ports/api.ts';
 import type { ServicePorts } from '../overlay/ports/api.ts';
@@ -136,9 +141,10 @@ function openness(key: OptionKey, value: OptionValue): number {
 
 export function policiesOf({ before, change }: Transition): Record<'before' | 'after', Policy> {
   const mode = optionOf(before.settings, 'policy');
+  const { policy = mode } = change.options as NetworkUpdate;
   return {
     before: { mode, entries: before.entries },
-    after: { mode: (change.options.policy as PolicyMode | undefined) ?? mode, entries: change.entries },
+    after: { mode: modeOfUpdate(policy), entries: change.entries },
   };
 }
 
@@ -158,10 +164,13 @@ function policyRequests(transition: Transition, other: NetworkUpdate): Request[]
     stored = entries;
   };
 
+  const { policy } = transition.change.options as NetworkUpdate;
+  const modeUpdates = policy === undefined ? [] : updates({ policy });
+
   store(during);
-  if (rise > 0) requests.push(...updates({ policy: after.mode }));
+  if (rise >= 0) requests.push(...modeUpdates);
   requests.push(...updates(other));
-  if (rise < 0) requests.push(...updates({ policy: after.mode }));
+  if (rise < 0) requests.push(...modeUpdates);
   store(after.entries);
 
   return requests;

@@ -2,8 +2,8 @@
  * The table of network options, with what all hosts must agree on: how an option is stored, merged and
  * inherited. agent/overlay/networks/option-table.ts adds what users see.
  *
- * An option is stored as the label `overlayd.NAME`, and only if it differs from its default. A host keeps
- * a label that it does not know, and behaves as with the default.
+ * An option is stored as the label `overlayd.NAME`, and only if it differs from its default, except for the
+ * policy mode `off`. A host keeps a label that it does not know, and behaves as with the default.
  */
 import type { NetworkOrigin } from '../state/values/network.ts';
 

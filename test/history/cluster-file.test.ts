@@ -220,7 +220,7 @@ await t.test('a new network keeps what it inherits, unless the run prunes', asyn
   test.match(await onA.apply('networks: { red: }', '--dry-run'), MATCHES);
 
   await recreate('networks: { red: { options: { guard: default, policy: off } } }');
-  test.strictSame((await user.ask(a, networksApi.show, undefined, 'red')).options, []);
+  test.strictSame((await user.ask(a, networksApi.show, undefined, 'red')).options, ['policy=off']);
 });
 
 await t.test('a configured network is no difference, but a port on it is', async (test) => {
@@ -290,6 +290,7 @@ await t.test('an export rebuilds an equal cluster, with each value of each optio
       value: `${value}`.replace(/^DEST.*/, 'internet@b'),
     })),
   );
+  choices.push({ key: 'policy', value: 'off' });
   for (const [i, { key, value }] of choices.entries())
     await user.ask(a, networksApi.create, { name: `n${i}`, labels: { [NETWORK_OPTIONS[key].label]: value } });
 

@@ -45,7 +45,7 @@ function manualOf(text: string) {
 }
 
 for (const key of OPTION_KEYS) {
-  const { name, label, values, isDriverOnly, confirmation } = NETWORK_OPTIONS[key];
+  const { name, label, values, isDriverOnly, confirmation, storesDefault } = NETWORK_OPTIONS[key];
 
   for (const { value: form } of values) {
     const value = EXAMPLES[`${form}`] ?? form;
@@ -70,6 +70,10 @@ for (const key of OPTION_KEYS) {
       const undone = await onA(`update red --opt ${name}=${defaultText(key)}`);
       test.equal(undone.status, canChange ? 0 : 2);
       if (!canChange) return;
+      if (storesDefault) {
+        test.equal(await listed(), `${name}=${defaultText(key)}`, 'the default is stored as a choice');
+        await onA(`update red --opt ${name}=default`);
+      }
       test.equal(await listed(), '-');
 
       await user.run(b);
@@ -120,7 +124,7 @@ void t.test('create compares each default that the user has named', async (test)
   const { onA } = await start(test);
 
   for (const key of OPTION_KEYS) {
-    const { name, label, values, isDriverOnly, letter, default: unset } = NETWORK_OPTIONS[key];
+    const { name, label, values, isDriverOnly, letter, storesDefault, default: unset } = NETWORK_OPTIONS[key];
     // The default of such an option has no name in a request.
     if (unset === undefined) continue;
     const value = EXAMPLES[`${values[0]!.value}`] ?? values[0]!.value;
@@ -128,7 +132,10 @@ void t.test('create compares each default that the user has named', async (test)
 
     for (const request of requests) {
       test.match(await onA(`create plain-${name} ${request}`), { status: 0 }, `${request} fits the default`);
-      test.strictSame(JSON.parse((await onA(`inspect plain-${name} -o json`)).stdout).labels, {});
+      test.strictSame(
+        JSON.parse((await onA(`inspect plain-${name} -o json`)).stdout).labels,
+        storesDefault ? { [label]: unset } : {},
+      );
     }
 
     await onA(`create ${name} --label ${label}=${value}`);

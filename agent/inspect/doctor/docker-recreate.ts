@@ -3,7 +3,13 @@
  * addresses and `--internal` of the old one, so that it is not more open.
  */
 import { quoted } from '../../platform/base/shell.ts';
-import { NETWORK_OPTIONS, OPTION_KEYS, UPDATABLE_KEYS, optionOf } from '../../overlay/networks/options.ts';
+import {
+  NETWORK_OPTIONS,
+  OPTION_KEYS,
+  UPDATABLE_KEYS,
+  isStored,
+  storedOptionOf,
+} from '../../overlay/networks/options.ts';
 import type { NetworkDetail } from '../../overlay/networks/schemas.ts';
 import { driverLine, macvlanLine } from '../../runtimes/docker/command-line.ts';
 import type { DockerEndpoint, DockerNetwork } from './docker-facts.ts';
@@ -64,8 +70,8 @@ export function recreateWithDriver(
   if (overlay !== name) options['name'] = overlay;
   if (ours.encrypted === true) options['encrypted'] = 'true';
   for (const key of OPTION_KEYS) {
-    const [row, value] = [NETWORK_OPTIONS[key], optionOf(ours, key)];
-    if (value !== row.default) options[row.name] = `${value}`;
+    const value = storedOptionOf(ours, key);
+    if (isStored(key, value)) options[NETWORK_OPTIONS[key].name] = `${value}`;
   }
   // The reserved addresses are in the wrong subnet.
   const words = [

@@ -13,6 +13,7 @@ import type { NetworkDefinition, NetworkSpec } from './interface.ts';
 import { matchesMtu } from './network-mtu.ts';
 import { plainLabels, withLabelOptions } from './option-labels.ts';
 import {
+  DEFAULT_WORD,
   NETWORK_OPTIONS,
   OPTION_KEYS,
   encryptCommand,
@@ -23,7 +24,6 @@ import {
   optionsOf,
   refuseUnguardedPolicy,
   requestLabels,
-  updateValueOf,
 } from './options.ts';
 import type { OptionKey } from './options.ts';
 
@@ -149,7 +149,7 @@ export function differences(spec: NetworkSpec, network: NetworkDefinition): stri
   }
 
   for (const key of differentOptions(spec, network)) {
-    const [actual, wanted] = [network, spec].map((each) => updateValueOf(each, key));
+    const [actual, wanted] = [network, spec].map((each) => optionOf(each, key) ?? DEFAULT_WORD);
     found.push(`option ${NETWORK_OPTIONS[key].name} is ${actual}, not ${wanted}`);
   }
 

@@ -20,9 +20,10 @@ export type GivenOptions = { [K in OptionKey]?: OptionValues[K] | undefined };
  */
 export type GuardMode = OptionValues['guard'];
 
-/** In an update, this word stands for a default that is undefined. */
+/** In an update, this word stands for a default that is undefined, or for a network without a policy mode. */
 export const DEFAULT_WORD = 'default';
-type UpdateValue<V> = V extends undefined ? typeof DEFAULT_WORD : V;
+type UpdateValue<K extends OptionKey, V = OptionValues[K]> =
+  (V extends undefined ? typeof DEFAULT_WORD : V) | (K extends 'policy' ? typeof DEFAULT_WORD : never);
 
 function objectOf<K extends OptionKey>(keys: readonly K[], valueOf: (key: K) => unknown): Record<K, unknown> {
   return Object.fromEntries(keys.map((key) => [key, valueOf(key)])) as Record<K, unknown>;
@@ -42,10 +43,10 @@ export const optionFields = objectOf(OPTION_KEYS, (key) => OPTION_ROWS[key].sche
 };
 
 const updateFields = objectOf(TIMED_OPTIONS, (key) => {
-  const row = OPTION_ROWS[key];
-  const schema = row.default === undefined ? z.enum(updateChoices(key)) : row.schema;
+  const choices = updateChoices(key);
+  const schema = choices.includes(DEFAULT_WORD) ? z.enum(choices) : OPTION_ROWS[key].schema;
   return schema.optional();
-}) as { [K in TimedOption]: z.ZodOptional<z.ZodType<UpdateValue<OptionValues[K]>>> };
+}) as { [K in TimedOption]: z.ZodOptional<z.ZodType<UpdateValue<K>>> };
 
 /**
  * The options that can change while containers run (`POST /v1/networks/NAME/update`). Missing ones keep their
@@ -69,7 +70,17 @@ export function defaultText(key: OptionKey): string {
 
 /** The values that an update accepts for the option, or their forms. */
 export function updateChoices(key: OptionKey): string[] {
-  return [defaultText(key), ...OPTION_ROWS[key].values.map(({ value }) => `${value}`)];
+  const { values, storesDefault } = OPTION_ROWS[key];
+  return [
+    defaultText(key),
+    ...values.map(({ value }) => `${value}`),
+    ...(storesDefault ? [DEFAULT_WORD] : []),
+  ];
+}
+
+/** How a network behaves after an update of its policy mode. */
+export function modeOfUpdate(policy: NonNullable<NetworkUpdate['policy']>): OptionValues['policy'] {
+  return policy === DEFAULT_WORD ? 'off' : policy;
 }
 
 /** Whether the update sets an option that has a time. Encryption has none. */
@@ -100,9 +111,23 @@ export function optionOf<K extends OptionKey>({ labels = {} }: Labelled, key: K)
   return row.ifUnknown ?? row.default;
 }
 
+/**
+ * Whether the network has a policy mode, which may be `off`. A network without one behaves as with `off`, but
+ * nobody has chosen to ignore rules there, so it refuses them.
+ */
+export function hasPolicyMode(network: Labelled): boolean {
+  return storedOptionOf(network, 'policy') !== undefined;
+}
+
+/** Like `optionOf`, but undefined for a default that is stored if a user names it, and that nobody has named. */
+export function storedOptionOf<K extends OptionKey>(network: Labelled, key: K): OptionValues[K] | undefined {
+  const { storesDefault, label } = NETWORK_OPTIONS[key];
+  return storesDefault && network.labels?.[label] === undefined ? undefined : optionOf(network, key);
+}
+
 /** The network's value of the option, as an update would name it. */
 export function updateValueOf(network: Labelled, key: OptionKey): string | boolean {
-  return optionOf(network, key) ?? DEFAULT_WORD;
+  return storedOptionOf(network, key) ?? DEFAULT_WORD;
 }
 
 export function optionsOf(network: Labelled, keys: readonly OptionKey[] = OPTION_KEYS): GivenOptions {
@@ -114,9 +139,14 @@ export function isSet(key: OptionKey, value: GivenOptions[OptionKey]): boolean {
   return value !== undefined && value !== NETWORK_OPTIONS[key].default;
 }
 
+/** Whether the value is given, and needs a label. */
+export function isStored(key: OptionKey, value: GivenOptions[OptionKey]): boolean {
+  return NETWORK_OPTIONS[key].storesDefault ? value !== undefined : isSet(key, value);
+}
+
 /** The labels that store these options. */
 export function optionLabels(options: GivenOptions): Labels {
-  const stored = OPTION_KEYS.filter((key) => isSet(key, options[key]));
+  const stored = OPTION_KEYS.filter((key) => isStored(key, options[key]));
   return labelsOf(options, stored);
 }
 
@@ -144,11 +174,11 @@ export function optionText(key: OptionKey, value: OptionValues[OptionKey]): stri
   return value === true ? name : `${name}=${value}`;
 }
 
-/** The options of a network that differ from their defaults, as `optionText` writes them. */
+/** The options of a network that are stored, as `optionText` writes them. */
 export function optionTexts(network: Labelled): string[] {
   return OPTION_KEYS.flatMap((key) => {
-    const value = optionOf(network, key);
-    return isSet(key, value) ? optionText(key, value) : [];
+    const value = storedOptionOf(network, key);
+    return isStored(key, value) ? optionText(key, value) : [];
   });
 }
 

@@ -18,7 +18,7 @@ import { unwatchAll } from '../../../platform/base/signal.ts';
 import type { Unwatch } from '../../../platform/base/signal.ts';
 import type { Feature } from '../../../platform/feature/feature.ts';
 import type { NetworkDefinitions } from '../definitions/definitions.ts';
-import { UPDATABLE_KEYS, optionOf, updateValueOf } from '../options.ts';
+import { UPDATABLE_KEYS, updateValueOf } from '../options.ts';
 import type { NetworkUpdate } from '../options.ts';
 import { createCommand } from '../own-role.ts';
 import { announceReport, checkReports, settingsText, updateCommand } from './unshared-reports.ts';
@@ -149,7 +149,9 @@ export class UnsharedRecords implements Feature {
         what: `network "${name}"`,
         ...(own?.id === made.id && { repeat: role.advice(createCommand(own)), isNew: true }),
       };
-    const keys = UPDATABLE_KEYS.filter((key) => optionOf(made, key) !== optionOf(announced.made, key));
+    const keys = UPDATABLE_KEYS.filter(
+      (key) => updateValueOf(made, key) !== updateValueOf(announced.made, key),
+    );
     const update: NetworkUpdate = {
       ...(encrypted && !announced.encrypted && { encrypted }),
       ...Object.fromEntries(keys.map((key) => [key, updateValueOf(made, key)])),

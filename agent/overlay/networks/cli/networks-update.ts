@@ -16,7 +16,6 @@ import {
   optionOf,
   optionText,
   updateChoices,
-  updateValueOf,
 } from '../options.ts';
 import type { NetworkUpdate, OptionKey } from '../options.ts';
 import type { NetworkDetail } from '../schemas.ts';
@@ -84,7 +83,10 @@ export function updateCommand(context: CliContext): Command {
 function shownValues(network: NetworkDetail, update: NetworkUpdate): string[] {
   const used = UPDATABLE_KEYS.filter((key) => key in update || isSet(key, optionOf(network, key)));
   const shown = new Set([...ALWAYS_SHOWN, ...used]);
-  const values = Array.from(shown, (key) => `${NETWORK_OPTIONS[key].name}=${updateValueOf(network, key)}`);
+  const values = Array.from(
+    shown,
+    (key) => `${NETWORK_OPTIONS[key].name}=${optionOf(network, key) ?? DEFAULT_WORD}`,
+  );
 
   if (update.encrypted) values.push(`encrypted=${network.unconfirmed?.length ? 'unconfirmed' : 'true'}`);
   return values;
@@ -110,10 +112,11 @@ function readOption([name, value]: Opt): NetworkUpdate {
   const key = UPDATABLE_KEYS.find((each) => NETWORK_OPTIONS[each].name === name);
   if (key !== undefined) {
     const choices = updateChoices(key);
-    if (!choices.includes(DEFAULT_WORD)) return { [key]: parseOption(key, value) };
+    const hasOnlyWord = NETWORK_OPTIONS[key].default === undefined;
 
     // Only an update has the word for the default, so the common parser would refuse it.
-    if (choices.includes(word)) return { [key]: word };
+    if (choices.includes(DEFAULT_WORD) && choices.includes(word)) return { [key]: word };
+    if (!hasOnlyWord) return { [key]: parseOption(key, value) };
   }
 
   const text = value === '' ? name : `${name}=${value}`;

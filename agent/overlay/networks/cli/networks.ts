@@ -11,7 +11,7 @@ import type { CliContext } from '../../../platform/cli/context.ts';
 import { describeUse } from '../definitions/uses.ts';
 import { printFields, printRows, printable } from '../../../platform/cli/output.ts';
 import type { Column } from '../../../platform/cli/output.ts';
-import { NETWORK_OPTIONS, OPTION_KEYS, isSet, optionOf } from '../options.ts';
+import { NETWORK_OPTIONS, OPTION_KEYS, isStored, storedOptionOf } from '../options.ts';
 import type { OptionKey } from '../options.ts';
 import { networksApi } from '../commands/api.ts';
 
@@ -133,10 +133,10 @@ function optionFields(network: NetworkDetail): Field[] {
   return fields;
 }
 
-/** An option with its default has no line. */
+/** An option that is not stored has no line. */
 function fieldsOf(network: NetworkDetail, key: OptionKey): Field[] {
-  const value = optionOf(network, key);
-  if (!isSet(key, value)) return [];
+  const value = storedOptionOf(network, key);
+  if (!isStored(key, value)) return [];
 
   const { name, show } = NETWORK_OPTIONS[key];
   const lines = show?.(network) ?? [valueText(value)];

@@ -13,8 +13,8 @@ import {
   UPDATABLE_KEYS,
   isSet,
   optionLabels,
-  optionOf,
   refuseUnguardedPolicy,
+  storedOptionOf,
   updateValueOf,
 } from '../options.ts';
 import type { NetworkUpdate, OptionKey } from '../options.ts';
@@ -46,7 +46,7 @@ export function updatedRecord(
   for (const key of UPDATABLE_KEYS.filter((each) => update[each] !== undefined)) {
     const value = update[key] === DEFAULT_WORD ? undefined : update[key];
     labels = withTime(labels, key, nextStamp(wallMs, timeOf(labels, key)));
-    if (value === optionOf(network, key)) continue;
+    if (value === storedOptionOf(network, key)) continue;
 
     if (isSet(key, value)) checkHostsAreGateway(network, key);
     labels = { ...withoutLabels(labels, NETWORK_OPTIONS[key].labels), ...optionLabels({ [key]: value }) };

@@ -17,7 +17,15 @@ import { labelsFit } from '../../../../proto/state/values/network.ts';
 import { OverlaydError } from '../../../platform/base/errors.ts';
 import { unmetNeed } from '../host-gateway.ts';
 import type { NetworkSpec } from '../interface.ts';
-import { NETWORK_OPTIONS, defaultText, isSet, optionLabels, optionOf, optionText } from '../options.ts';
+import {
+  NETWORK_OPTIONS,
+  defaultText,
+  hasPolicyMode,
+  isSet,
+  optionLabels,
+  optionOf,
+  optionText,
+} from '../options.ts';
 import type { GivenOptions, Labels } from '../options.ts';
 
 /** An option in which a new network differs from its request, or protects less than its predecessor. */
@@ -60,6 +68,8 @@ export function inherit(
       { hint: 'Use the default guard, or also give the option policy=off.', exitCode: 2 },
     );
   }
+  // A successor does not inherit the choice of the mode off.
+  if (options.policy === 'off' && !hasPolicyMode(request)) options.policy = undefined;
   // The guard=off of a runtime's copy is older than the inherited mode, and gives way.
   if (isUnguarded) options.guard = undefined;
 

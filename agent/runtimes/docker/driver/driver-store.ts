@@ -87,6 +87,8 @@ const networkSchema = z.object({
       internal: z.boolean(),
       /** Its gateways that no user requested (idle-gateway.ts). */
       idleGateway: z.string().optional(),
+      /** Without this, the policy mode `off` is only the default. */
+      hasPolicyMode: z.boolean().optional(),
       ...optionFields,
     })
     .optional(),

@@ -29,6 +29,7 @@ import { withLabelOptions } from '../../../overlay/networks/option-labels.ts';
 import {
   NETWORK_OPTIONS,
   UPDATABLE_KEYS,
+  hasPolicyMode,
   optionLabels,
   optionOf,
   optionsOf,
@@ -143,8 +144,9 @@ export class Resolver {
       );
       const encryption = definition.encrypted &&
         !overlay.encrypted && { encrypted: true, mtu: definition.mtu };
-      if (isSame && !encryption) continue;
-      const updated = { ...overlay, ...options, ...encryption, idleGateway: idleOf(definition) };
+      const mode = { hasPolicyMode: hasPolicyMode(definition) };
+      if (isSame && !encryption && mode.hasPolicyMode === (overlay.hasPolicyMode ?? false)) continue;
+      const updated = { ...overlay, ...options, ...mode, ...encryption, idleGateway: idleOf(definition) };
       store.putNetworkLater({ ...record, overlay: updated });
     }
   }
@@ -335,11 +337,12 @@ export class Resolver {
     const given = overlay ?? options;
     // A missing label names no value, so it is not compared with an existing network.
     const { hostGateway, routed = isRoutedByLabel(record) || undefined } = given;
+    const policy = overlay?.policy === 'off' && !overlay.hasPolicyMode ? undefined : given.policy;
     const labels = {
       [DOCKER_LABEL]: 'true',
       ...(options.encrypted === false && overlay?.encrypted !== true && { [ENCRYPTED_LABEL]: 'false' }),
       ...(hostGateway !== false && idleLabels(overlay?.idleGateway ?? plannedIdle(record))),
-      ...(overlay === undefined ? requestLabels : optionLabels)({ ...given, routed }),
+      ...(overlay === undefined ? requestLabels : optionLabels)({ ...given, routed, policy }),
     };
     // It existed before, so it is created with the same settings.
     if (overlay !== undefined) return { ...settingsOf(overlay), labels, isRestored: true };
@@ -416,6 +419,7 @@ function snapshotOf(definition: NetworkDefinition): Snapshot {
     id: definition.id,
     ...settingsOf(definition),
     idleGateway: idleOf(definition),
+    hasPolicyMode: hasPolicyMode(definition),
     ...optionsOf(definition),
   };
 }

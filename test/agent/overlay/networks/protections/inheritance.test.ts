@@ -109,8 +109,8 @@ void t.test("Podman's network keeps the mode, unless its options or labels name 
   const deps = { attachments: { ensureNetwork }, networks };
   const cases = [
     [{}, 'deny'],
-    [{ options: { policy: 'off' } }, undefined],
-    [{ labels: { [POLICY]: 'off' } }, undefined],
+    [{ options: { policy: 'off' } }, 'off'],
+    [{ labels: { [POLICY]: 'off' } }, 'off'],
   ] as const;
   for (const [given, label] of cases) {
     removeWith({ policy: 'deny' });
