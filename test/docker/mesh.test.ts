@@ -59,7 +59,7 @@ dockerTest('a port of three containers answers on five hosts, two of them withou
           `IPv6 by ${host.name}`,
         );
         sub.match(
-          await askPatiently(host, 'tcp', '127.0.0.1', PORT, 30, host.ipv4),
+          await askPatiently(host, 'tcp', '127.0.0.1', PORT, 30, '10.55.0.1'),
           WHOLE,
           `${host.name} by 127.0.0.1`,
         );

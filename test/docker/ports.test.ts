@@ -72,10 +72,10 @@ dockerTest('who gets in by a published port, and as whom', async (t) => {
     const by = seen === seenByTcp ? 'TCP' : 'UDP';
     t.equal(await seen(outside, host.ipv4), outside.ipv4, `${by}: another machine`);
     t.equal(await seen(outside, host.ipv6), outside.ipv6, `${by}: the same with IPv6`);
-    t.equal(await seen(host, host.ipv4), host.ipv4, `${by}: the host`);
-    t.equal(await seen(host, host.ipv6), host.ipv6, `${by}: the host with IPv6`);
-    t.equal(await seen(host, '127.0.0.1'), host.ipv4, `${by}: the host by its loopback address`);
-    t.match(await seen(host, '::1'), /^fd77::1$|^fe80/, `${by}: and ::1`);
+    t.equal(await seen(host, host.ipv4), '10.55.0.1', `${by}: the host`);
+    t.equal(await seen(host, host.ipv6), 'fd55::1', `${by}: the host with IPv6`);
+    t.equal(await seen(host, '127.0.0.1'), '10.55.0.1', `${by}: the host by its loopback address`);
+    t.equal(await seen(host, '::1'), 'fd55::1', `${by}: and ::1`);
     t.equal(await seen(outside, host.ipv6, 8081), host.ipv4, `${by}: IPv6 to a container that has none`);
     for (const from of [near, other, web])
       for (const address of [host.ipv4, ...(from === other ? [] : [host.ipv6])])
@@ -142,7 +142,7 @@ dockerTest('published ports outlive restarts', async (t) => {
     t.equal(await seenByTcp(outside, host.ipv4, free), outside.ipv4, `${when}: the free port is the same`);
     t.equal(await seenByTcp(outside, host.ipv4, 8082), outside.ipv4, 'a port of one address');
     t.equal(await seenByTcp(host, '127.0.0.1', 8082), 'ECONNREFUSED', 'and of no other');
-    t.equal(await seenByTcp(host, '127.0.0.1', 8083), host.ipv4, 'a port of the loopback address');
+    t.equal(await seenByTcp(host, '127.0.0.1', 8083), '10.55.0.1', 'a port of the loopback address');
     t.equal(await seenByTcp(outside, host.ipv4, 8083), 'ECONNREFUSED', 'and of no other');
     t.equal(await seenByUdp(outside, host.ipv4, 8090), outside.ipv4, 'a range');
   };

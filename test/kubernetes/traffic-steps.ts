@@ -7,7 +7,7 @@ import { PATIENCE, until } from '../../agent/demo/process.ts';
 import type { KubernetesCluster } from './cluster.ts';
 import { daemonIsReady, killDaemon, nodeIsReady, statusOf } from './daemon-set.ts';
 import type { Settings } from './daemon-set.ts';
-import { STEP_MS } from './node.ts';
+import { POD_SUBNET, STEP_MS } from './node.ts';
 import type { Probe, Request } from './probe.ts';
 import { createService, startPods } from './workloads.ts';
 import type { Pod, Service } from './workloads.ts';
@@ -77,6 +77,7 @@ export async function checkSourceAddresses(
   const nodePort = (to: string, { nodePorts }: Service): Request => ({ to, port: nodePorts[0]! });
   const hostPort = { to: second.ipv4, port: HOST_PORT };
   const aNode = [first.ipv4, second.ipv4];
+  const gateway = POD_SUBNET.replace('0/16', '1');
 
   const paths: [path: string, from: Probe, request: Request, server: Pod, sees: string | string[]][] = [
     ['pod to pod, same Node', client, direct(near), near, client.ip],
@@ -120,7 +121,7 @@ export async function checkSourceAddresses(
     ],
     ['pod to hostPort of the other Node', client, hostPort, far, first.ipv4],
     ['pod to its own hostPort', far, hostPort, far, aNode],
-    ['Node to hostPort at 127.0.0.1', second.probe, { ...hostPort, to: '127.0.0.1' }, far, aNode],
+    ['Node to hostPort at 127.0.0.1', second.probe, { ...hostPort, to: '127.0.0.1' }, far, gateway],
   ];
   for (const [path, from, request, server, sees] of paths) {
     const answer = await from.reach(request, server.name);

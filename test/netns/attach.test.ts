@@ -107,7 +107,7 @@ netnsTest('two hosts with encrypted networks', PROGRAMS, async (t) => {
 
   await t.test('published ports', async (sub) => {
     sub.equal(await seenAs(outside, h1.ipv4), outside.ipv4, "the server sees the client's address");
-    sub.equal(await seenAs(h1, '127.0.0.1'), h1.ipv4);
+    sub.equal(await seenAs(h1, '127.0.0.1'), '10.88.0.1');
   });
 
   await t.test('the commands show the namespaces', async (sub) => {
@@ -150,7 +150,7 @@ netnsTest('two hosts with encrypted networks', PROGRAMS, async (t) => {
         WAIT_MS,
         async () => (await seenAs(outside, host.ipv4, SILENCE_MS)) === outside.ipv4,
       );
-    sub.equal(await seenAs(h1, '127.0.0.1'), h1.ipv4, 'and on the loopback address');
+    sub.equal(await seenAs(h1, '127.0.0.1'), '10.89.0.1', 'and on the loopback address');
     await a.detach(blue);
     sub.equal(await seenAs(web, outside.ipv4), h1.ipv4, 'the other default route takes over');
   });
@@ -171,9 +171,9 @@ netnsTest('ports that the runtime holds', PROGRAMS, async (t) => {
   const ports = [PORT, udp].map((port) => ({ ...port, isHeld: true }));
   const blue = await client.attach(web, { ports });
   await Promise.all([serve(web), start(web, UDP_ECHO)]);
-  const checkPorts = async (when: string): Promise<void> => {
+  const checkPorts = async (when: string, gateway = '10.88.0.1'): Promise<void> => {
     t.equal(await seenAs(outside, host.ipv4), outside.ipv4, `an external client ${when}`);
-    t.equal(await seenAs(host, '127.0.0.1'), host.ipv4, `a loopback client ${when}`);
+    t.equal(await seenAs(host, '127.0.0.1'), gateway, `a loopback client ${when}`);
     t.equal((await host.exec([process.execPath, '-e', UDP_CLIENT])).stdout, 'echo\n', `a UDP flow ${when}`);
   };
   await checkPorts('at first');
@@ -186,7 +186,7 @@ netnsTest('ports that the runtime holds', PROGRAMS, async (t) => {
   await daemons[0].ready();
   await checkPorts('after a restart');
   await client.detach(blue);
-  await checkPorts('through the remaining network');
+  await checkPorts('through the remaining network', '10.89.0.1');
   await client.detach(green);
   t.notMatch((await host.exec(['iptables-save'])).stdout, /--dport (8099|5300)/);
 });

@@ -127,7 +127,7 @@ netnsTest('an endpoint without Docker', ['iptables', 'sysctl'], async (t) => {
   t.equal(await seenAs(outside, host.ipv4), 'ECONNREFUSED', 'the port is closed at first');
   await store('update', 'web', { portRequest: { ports: [PORT] } });
   t.equal(await seenAs(outside, host.ipv4), outside.ipv4, 'DNAT forwards the published port');
-  t.equal(await seenAs(host, '127.0.0.1'), host.ipv4, 'the proxy forwards it on the loopback address');
+  t.equal(await seenAs(host, '127.0.0.1'), '10.88.0.1', 'the proxy forwards it on the loopback address');
   await t.rejects(store('update', 'client', { portRequest: { ports: [PORT] } }), /port is already allocated/);
   t.equal((await store('get', 'client'))?.portRequest, undefined, 'the refused request is undone');
 

@@ -102,13 +102,7 @@ for (const fastPath of withSoak(['on'], ['off']))
       UnitHost,
     ];
 
-    const options = [
-      'mesh',
-      'policy=labels',
-      'discovery',
-      'host-source=gateway',
-      `egress-via=internet@${host.name}`,
-    ];
+    const options = ['mesh', 'policy=labels', 'discovery', `egress-via=internet@${host.name}`];
     const subnets = ['--subnet', '10.70.0.0/16', '--subnet', 'fd70::/64'];
     await unit.overlayd(
       'networks',

@@ -1,9 +1,8 @@
-/** The option `host-source=gateway`: which clients of a published port get the gateway address. */
+/** Which clients of a published port get the gateway address. */
 import type { Test } from 'tap';
 import type { Container, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
-import type { AttachRequest, Attachment } from '../../agent/runtimes/attachments/schemas.ts';
-import { runDrill } from '../drills/drill.ts';
+import type { AttachRequest } from '../../agent/runtimes/attachments/schemas.ts';
 import { Terminal } from '../drills/terminal.ts';
 import { AttachClient, addNamespace, ipOf, startHost } from './attached.ts';
 import { allKnown, testbedFor } from './cluster.ts';
@@ -27,18 +26,16 @@ const RECEIVER = `const socket = require('dgram').createSocket('udp6');
   });
   socket.bind(82, () => console.log('ready'))`;
 
-netnsTest("host-source=gateway concerns only the host's own connections", PROGRAMS, async (t) => {
+netnsTest("only the host's own connections come from the gateway address", PROGRAMS, async (t) => {
   const { testbed, daemons } = testbedFor(t);
   const [host, far, outside] = [testbed.addHost(), testbed.addHost(), testbed.addHost()];
   daemons.push(await startHost(host), await startHost(far));
   await Promise.all(daemons.map((daemon) => allKnown(daemon, 2)));
   const terminal = new Terminal(host);
   await terminal.type('overlayd networks create blue --subnet 10.55.0.0/16 --subnet fd55::/64');
-  await terminal.type('overlayd networks create old --subnet 10.56.0.0/16 --opt host-source=gateway');
-  await terminal.type(
-    'overlayd networks create site --subnet 10.58.0.0/16 --subnet fec0:58::/64 --opt host-source=gateway',
-  );
-  await terminal.type('overlayd networks create red --subnet 10.57.0.0/16');
+  await terminal.type('overlayd networks create old --subnet 10.56.0.0/16');
+  await terminal.type('overlayd networks create site --subnet 10.58.0.0/16 --subnet fec0:58::/64');
+  await terminal.type('overlayd networks create red --subnet 10.57.0.0/16 --opt host-source=host');
 
   const run = async (on: Host, name: string, request: Partial<AttachRequest>) => {
     const place = addNamespace(on, name);
@@ -75,18 +72,12 @@ netnsTest("host-source=gateway concerns only the host's own connections", PROGRA
     }
   };
 
-  await t.test('by default, containers see an address of the host', async (sub) => {
-    for (const port of [LOCAL, LOOPBACK, NEAR_MESH, FAR_MESH])
-      sub.equal(await seenAs(host, '127.0.0.1', port), host.ipv4, `port ${port}`);
-  });
-
-  await t.test('an update applies the option to running containers', async (sub) => {
-    await terminal.type('overlayd networks update blue --opt host-source=gateway');
+  await t.test('by default, containers see the gateway address', async (sub) => {
     await untilSeenAs(GATEWAY6, host, '::1', LOCAL);
     await checkOwnClients(sub);
     sub.equal(await seenAs(host, '::1', IPV4_ONLY), IPV4_GATEWAY, 'from IPv6 to an IPv4-only container');
     sub.equal(await seenAs(host, host.ipv6, IPV4_ONLY, ['tcp']), IPV4_GATEWAY);
-    sub.equal(await seenAs(host, '127.0.0.1', 8006), host.ipv4, 'another network keeps the default');
+    sub.equal(await seenAs(host, '127.0.0.1', 8006), host.ipv4, 'a network with host-source=host');
   });
 
   await t.test('explain predicts the source address', async (sub) => {
@@ -95,7 +86,7 @@ netnsTest("host-source=gateway concerns only the host's own connections", PROGRA
     sub.match(await explain(host.ipv4), `with the source ${GATEWAY}.`);
     const other = await explain(outside.ipv4);
     sub.match(other, `with the source ${outside.ipv4}.`);
-    sub.match(other, 'The packet arrives.', "the option's firewall rules leave no doubt");
+    sub.match(other, 'The packet arrives.', 'the firewall rules leave no doubt');
   });
 
   await t.test('no other client gets the gateway address', async (sub) => {
@@ -181,7 +172,7 @@ netnsTest("host-source=gateway concerns only the host's own connections", PROGRA
   });
 
   for (const signal of ['SIGKILL', 'SIGTERM'] as const)
-    await t.test(`the option holds during and after a restart with ${signal}`, async (sub) => {
+    await t.test(`the gateway address holds during and after a restart with ${signal}`, async (sub) => {
       await daemons[0]!.stop(signal);
       // These clients try until the new daemon answers, so they are the first ones of its proxy.
       const first = [LOCAL, NEAR_MESH].map((port) => seenAs(host, '127.0.0.1', port, ['tcp']));
@@ -199,75 +190,11 @@ netnsTest("host-source=gateway concerns only the host's own connections", PROGRA
     for (const address of ['127.0.0.1', host.ipv4]) sub.equal(await seenAs(host, address, LOCAL), GATEWAY);
   });
 
-  await t.test('an update restores the default', async (sub) => {
+  await t.test('an update changes the source for running containers', async (sub) => {
     await terminal.type('overlayd networks update blue --opt host-source=host');
     await untilSeenAs(host.ipv6, host, '::1', LOCAL);
     sub.equal(await seenAs(host, '127.0.0.1', FAR_MESH), host.ipv4);
+    await terminal.type('overlayd networks update blue --opt host-source=gateway');
+    await untilSeenAs(GATEWAY6, host, '::1', LOCAL);
   });
 });
-
-netnsTest(
-  'the doctor has a note for a loopback port on a host with a public address',
-  PROGRAMS,
-  async (t) => {
-    const { testbed, daemons } = testbedFor(t);
-    const notes = async (terminal: Terminal) =>
-      (await terminal.doctor()).filter(({ what }) => what.includes('X-Forwarded-For'));
-    const start = async (address?: string): Promise<{ terminal: Terminal; client: AttachClient }> => {
-      const host = testbed.addHost();
-      if (address !== undefined) host.ip('addr', 'add', `${address}/24`, 'dev', 'eth0');
-      const args = ['--advertise-addr', address ?? host.ipv4];
-      const daemon = await startHost(host, { join: [], advertise: 'by itself', args });
-      daemons.push(daemon);
-      await daemon.ready();
-      await daemon.client('networks', 'create', 'blue', '--subnet', '10.55.0.0/16');
-      return { terminal: new Terminal(host), client: new AttachClient(daemon.socket) };
-    };
-
-    const lan = await start();
-    await lan.client.attach(addNamespace(lan.terminal.host, 'web'), {
-      ports: published(LOOPBACK, '127.0.0.1'),
-    });
-    t.strictSame(await notes(lan.terminal), [], 'a private address needs no note');
-
-    const { terminal, client } = await start('198.51.100.7');
-    await client.attach(addNamespace(terminal.host, 'open'), { ports: published(LOCAL) });
-    t.strictSame(await notes(terminal), [], 'nor does a port on all addresses');
-
-    const withLoopbackPort = async (network: string): Promise<Attachment> => {
-      const web = addNamespace(terminal.host, network);
-      const attachment = await client.attach(web, { network, ports: published(LOOPBACK, '127.0.0.1') });
-      await serve(web);
-      return attachment;
-    };
-    const isSeenAs = async (gateway: string): Promise<boolean> =>
-      (await seenAs(terminal.host, '127.0.0.1', LOOPBACK)) === gateway;
-    const drill = { at: terminal, what: /8001\/tcp, 8001\/udp come from the public address 198\.51\.100\.7/ };
-
-    await t.test('a created network', async (sub) => {
-      const attachment = await withLoopbackPort('blue');
-      sub.match(await notes(terminal), [{ severity: 'info' }]);
-      await runDrill(sub, { ...drill, check: 'published-ports', works: () => isSeenAs(GATEWAY) });
-      sub.strictSame(await notes(terminal), [], 'the note is gone');
-      await client.detach(attachment);
-    });
-
-    await t.test('a network from the configuration', async (sub) => {
-      const attachment = await withLoopbackPort('overlay');
-      let gateway = '10.42.0.1';
-      await runDrill(sub, {
-        ...drill,
-        check: 'published-ports',
-        works: () => isSeenAs(gateway),
-        async follow(fix) {
-          await fix.type(/networks create/, terminal, { NAME: 'green' });
-          await fix.do(/move the containers/, async () => {
-            await client.detach(attachment);
-            gateway = ipOf(await withLoopbackPort('green')).replace(/\d+$/, '1');
-          });
-        },
-      });
-      sub.strictSame(await notes(terminal), [], 'the note is gone');
-    });
-  },
-);

@@ -1,4 +1,4 @@
-/** Servers that tell each client its source address, for the tests of the option `host-source`. */
+/** Servers that tell each client its source address. */
 import type { Container, Namespace } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import type { AttachmentPort } from '../../agent/runtimes/attachments/schemas.ts';

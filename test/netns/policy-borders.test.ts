@@ -191,7 +191,7 @@ netnsTest('policy at the borders of a network', ['iptables', 'socat', 'curl'], a
     await Promise.all([serve(place), listen(place, 7)]);
     const { ipv4, ipv6 } = one.host;
     sub.equal(await seenAs(near, ipv6), ipv4, 'the container sees the host');
-    sub.equal(await seenAs(one.host, '127.0.0.1'), ipv4);
+    sub.equal(await seenAs(one.host, '127.0.0.1'), '10.85.0.1');
     sub.equal(await seenAs(far, ipv6), 'ECONNRESET');
     sub.strictSame(await wrongVerdicts(near, targets([ipv6], 7007, true, 'udp')), []);
     sub.strictSame(await wrongVerdicts(far, targets([ipv6], 7007, false, 'udp')), []);

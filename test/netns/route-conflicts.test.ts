@@ -69,7 +69,7 @@ netnsTest('the routes of other programs', ['iptables', 'ping', 'sysctl', 'busybo
       sub.equal(await seenAs(web.place, outside[family]), host[family]);
       sub.equal(await ask(outside, host[family], 8080), outside[family]);
     }
-    sub.equal(await ask(host, '127.0.0.1', 8080), host.ipv4);
+    sub.equal(await ask(host, '127.0.0.1', 8080), '10.55.0.1');
   });
 
   await t.test('new networks find a subnet and get their route', async (sub) => {

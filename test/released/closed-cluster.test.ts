@@ -115,7 +115,11 @@ async function checkOptions(t: Test, release: Release, daemon: Daemon): Promise<
 
 /** Since 0.8.0, the sample has its `export`, with a network that has `host-source` and no container. */
 async function checkClusterFile(t: Test, release: Release, daemon: Daemon): Promise<void> {
-  const exported = sample(release, 'closed/cluster.yaml');
+  // The export omits an option that has its default.
+  const exported = sample(release, 'closed/cluster.yaml').replace(
+    '    options:\n      host-source: gateway\n',
+    '',
+  );
   t.match(await daemon.client('apply', samplePath(release, 'closed/cluster.yaml'), '--prune'), {
     status: 0,
     stdout: 'The cluster matches the file.',
@@ -193,8 +197,10 @@ async function afterTheCrash(t: Test, release: Release, date: string): Promise<v
     await showsPrinted(t, release, daemon, 'invitations', () => api.ask(clusterApi.invitations));
     await showsPrinted(t, release, daemon, 'keyring', () => api.ask(keyringApi.list));
     // A host may also have learnt the MACs of the hosts' own interfaces.
-    const networks = (printed(release, 'networks', daemon) as object[]).map((network) => ({
+    const networks = (printed(release, 'networks', daemon) as { options?: string[] }[]).map((network) => ({
       ...network,
+      // The listing omits an option that has its default.
+      ...(network.options && { options: network.options.filter((text) => text !== 'host-source=gateway') }),
       macs: 0,
     }));
     const withoutMacs = async (): Promise<object> =>

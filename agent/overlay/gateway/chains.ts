@@ -27,7 +27,7 @@ export interface Chain {
   readonly derivedRules?: (filter: Table) => readonly string[];
 }
 
-/** The NAT chain of the option `host-source=gateway`. It also serves the proxy, so it needs no forwarding. */
+/** The NAT chain of this host's own clients. It also serves the proxy, so it needs no forwarding. */
 export const HOST_SOURCE_CHAIN = 'OVERLAYD-SOURCE';
 const OWN_JUMP = /^-j OVERLAYD/;
 

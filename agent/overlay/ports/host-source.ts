@@ -1,6 +1,6 @@
 /**
- * The network option `host-source=gateway`: this host's own connections to the network's published ports get
- * the gateway address as their source, as on a bridge.
+ * This host's own connections to published ports get the gateway address as their source, as on a bridge,
+ * unless the network has `host-source=host`.
  *
  * Applications trust that address, so a connection gets it only on positive evidence that it began on this
  * host. A DNAT rule in OUTPUT is such evidence. The proxy's connections all begin here, so the proxy gives
@@ -23,7 +23,7 @@ import type { DnatTarget } from './mesh-targets.ts';
 import { destinationKey } from './proxy/own-clients.ts';
 import type { Destination, OwnClientRules } from './proxy/own-clients.ts';
 
-/** One address family of a network that has the option. */
+/** One address family of a network whose gateway address this host connects from. */
 export interface HostSource {
   readonly subnet: string;
   readonly gateway: string;

@@ -117,7 +117,7 @@ export function routeFromContainer(packet: Packet, action: Action, gateway: usiz
   if (!isFromSubnet && !isSourceLinkLocal(packet)) return REASON_NOT_ROUTED;
   if (isForGateway(packet, gateway)) {
     if (answerEcho(packet, action) || findReturnPath(packet, action) == PATH_PEER) return REASON_NONE;
-    // With `host-source=gateway`, this host connects to mesh ports from the gateway address.
+    // This host connects to mesh ports from the gateway address.
     const reason = reverseNatToHost(packet, action);
     if (reason) return reason;
     if (hasNat(action)) return toHostLink(action);

@@ -3,7 +3,6 @@ import { fileURLToPath } from 'node:url';
 import type { Host } from '../../../agent/demo/hosts.ts';
 import { until } from '../../../agent/demo/process.ts';
 import type { DockerContainer } from '../engine.ts';
-import { DIFFERENCES } from './differences.ts';
 import { scenario } from './scenario.ts';
 import type { Row, Scenario } from './scenario.ts';
 import type { Network, Site } from './site.ts';
@@ -89,27 +88,16 @@ const proxied = scenario(
     const { host } = site.far;
     site.label(host.ipv4, 'host');
     await runEcho(site, await site.network('plain'), 8000);
-    await runEcho(
-      site,
-      await site.network('trusting', { args: withOption(site, 'host-source=gateway') }),
-      8010,
-    );
     return { host };
   },
   [
     {
-      name: 'the source address of the host at a port on 127.0.0.1',
-      observe: ({ host }, site) => sourceOf(site, host, '127.0.0.1', 8001),
-      expected: 'gateway',
-      differs: { by: DIFFERENCES.hostSource, overlayd: 'host' },
-    },
-    {
-      name: 'with host-source=gateway, the host is the gateway, and another machine is not',
+      name: 'the host is the gateway, and another machine is not',
       observe: ({ host }, site) =>
         Promise.all([
-          sourceOf(site, host, '127.0.0.1', 8011),
-          sourceOf(site, host, '127.0.0.1', 8010),
-          sourceOf(site, site.lab.outside, host.ipv4, 8010),
+          sourceOf(site, host, '127.0.0.1', 8001),
+          sourceOf(site, host, '127.0.0.1', 8000),
+          sourceOf(site, site.lab.outside, host.ipv4, 8000),
         ]),
       expected: ['gateway', 'gateway', 'outside'],
     },

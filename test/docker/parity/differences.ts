@@ -62,10 +62,6 @@ export const DIFFERENCES = {
     what: "A program on the host cannot bind to a network's [gateway address](routing.md#reaching-the-host).",
     reason: 'All hosts share that address, and your own router may take it.',
   },
-  hostSource: {
-    what: "A container sees its host's connections to a published port on 127.0.0.1 come from the host's address, unless the network has [`host-source=gateway`](ports.md#the-hosts-own-connections).",
-    reason: 'All hosts share the gateway address, so it does not tell which host has connected.',
-  },
   hostMulticast: {
     what: "The host does not receive its containers' multicasts and broadcasts.",
     reason:

@@ -1,5 +1,7 @@
 /** Turns the record of a network into the definition that the rest of the daemon reads. */
-import { withoutTimes } from '../../../../proto/networks/change-times.ts';
+import { timeOf, withoutTimes } from '../../../../proto/networks/change-times.ts';
+import type { Labels } from '../../../../proto/networks/change-times.ts';
+import { STORED_OPTIONS } from '../../../../proto/networks/options.ts';
 import type { ResolvedNetwork } from '../../../../proto/networks/resolve.ts';
 import { subnetsOf } from '../../../../proto/networks/resolve.ts';
 import type { MadeNetwork } from '../../../../proto/state/values/network.ts';
@@ -33,7 +35,15 @@ export function definitionOf({
     mtu: value.mtu,
     encrypted: value.encrypted,
     internal: origin?.internal ?? false,
-    labels: withoutTimes(origin?.labels ?? {}),
+    labels: withoutTimes(withChosenHostSource(origin?.labels ?? {})),
     createdBy: origin?.creator ?? '',
   };
+}
+
+/**
+ * Up to 0.8.0, an update to `host-source=host` stored a time but no label, because that value was the
+ * default. An update now stores the label for both values (revision.ts).
+ */
+function withChosenHostSource(labels: Labels): Labels {
+  return timeOf(labels, 'hostSource') < 0 ? labels : { [STORED_OPTIONS.hostSource.label]: 'host', ...labels };
 }

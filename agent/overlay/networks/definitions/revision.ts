@@ -14,6 +14,7 @@ import {
   isSet,
   optionLabels,
   refuseUnguardedPolicy,
+  requestLabels,
   storedOptionOf,
   updateValueOf,
 } from '../options.ts';
@@ -46,7 +47,9 @@ export function updatedRecord(
   for (const key of UPDATABLE_KEYS.filter((each) => update[each] !== undefined)) {
     const value = update[key] === DEFAULT_WORD ? undefined : update[key];
     labels = withTime(labels, key, nextStamp(wallMs, timeOf(labels, key)));
-    if (value === storedOptionOf(network, key)) continue;
+    // For this option, a time without a label does not mean the default (definition-of.ts).
+    if (key === 'hostSource') labels = { ...labels, ...requestLabels({ hostSource: update.hostSource }) };
+    if (key === 'hostSource' || value === storedOptionOf(network, key)) continue;
 
     if (isSet(key, value)) checkHostsAreGateway(network, key);
     labels = { ...withoutLabels(labels, NETWORK_OPTIONS[key].labels), ...optionLabels({ [key]: value }) };

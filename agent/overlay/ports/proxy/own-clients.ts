@@ -1,7 +1,6 @@
 /**
- * Tells the proxied connections of this host's own clients from all others, for `host-source=gateway`. They
- * get a source address that the kernel never chooses, and a NAT rule replaces it by the gateway address
- * (../host-source.ts).
+ * Tells the proxied connections of this host's own clients from all others. They get a source address that
+ * the kernel never chooses, and a NAT rule replaces it by the gateway address (../host-source.ts).
  */
 import { ipFamily, ipKind } from '../../../platform/config/address.ts';
 import type { Address, Client } from './proxy.ts';

@@ -251,7 +251,7 @@ void tap.test('exit codes', async (t) => {
     [
       'networks create x --opt mtu=9',
       2,
-      /unknown --opt mtu: valid options are encrypted, routed, mesh, policy=audit, policy=labels, policy=deny, guard=strict, guard=off, discovery, discovery=all, egress-via=DESTINATION@HOST, host-source=gateway, host-gateway=false/,
+      /unknown --opt mtu: valid options are encrypted, routed, mesh, policy=audit, policy=labels, policy=deny, guard=strict, guard=off, discovery, discovery=all, egress-via=DESTINATION@HOST, host-source=host, host-gateway=false/,
     ],
     [
       'networks create x --encrypted --opt encrypted=false',

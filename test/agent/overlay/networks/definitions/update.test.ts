@@ -1,8 +1,10 @@
 /** `networks update`: the rules, the stored result, and the effect on running containers. */
 import t from 'tap';
 import { PortGuard } from '../../../../../agent/overlay/endpoints/port-guard.ts';
+import { definitionOfRecord } from '../../../../../agent/overlay/networks/definitions/definition-of.ts';
 import { isGatewayReserved } from '../../../../../agent/overlay/networks/host-gateway.ts';
 import { guardOf, optionOf } from '../../../../../agent/overlay/networks/options.ts';
+import { withoutLabels } from '../../../../../proto/networks/change-times.ts';
 import { lostProtectionText } from '../../../../../proto/networks/protections.ts';
 import { recordingLog } from '../../../recording-log.ts';
 import { WEB, directoryOf, localHost } from '../local-host.ts';
@@ -39,6 +41,23 @@ void t.test('options change, other labels stay, and the result is stored', async
     before + 1,
     'a repeated value is announced, because another host may have changed it',
   );
+});
+
+void t.test('host-source is gateway, unless a user has chosen host, also with 0.8.0', async (test) => {
+  const { definitions } = await localHost(test, directoryOf(test));
+  const { id } = definitions.creation.create({ name: 'blue' });
+  const stored = () => definitions.mustResolve(id).made!;
+  const sourceOf = (record = stored()): string => optionOf(definitionOfRecord(record), 'hostSource');
+  test.equal(sourceOf(), 'gateway');
+
+  for (const hostSource of ['gateway', 'host', 'gateway'] as const) {
+    definitions.updates.apply('blue', { hostSource });
+    test.equal(sourceOf(), hostSource);
+    test.equal(stored().made.labels['overlayd.host-source'], hostSource, 'a host of 0.8.0 reads the label');
+  }
+
+  const labels = withoutLabels(stored().made.labels, ['overlayd.host-source']);
+  test.equal(sourceOf({ ...stored(), made: { ...stored().made, labels } }), 'host', 'as 0.8.0 has stored it');
 });
 
 void t.test('an impossible update is refused and changes nothing', async (test) => {
