@@ -59,7 +59,7 @@ export class Namespace {
     return inNamespace(this.namespace, argv);
   }
 
-  exec(argv: readonly string[], timeoutMs?: number, input?: string): Promise<Finished> {
+  exec(argv: readonly string[], timeoutMs?: number, input?: string | Uint8Array): Promise<Finished> {
     return run(this.inside(argv), timeoutMs, input);
   }
 

@@ -89,7 +89,11 @@ export function ipBatch(commands: readonly string[], namespace?: string): void {
  * Runs a command to its end without blocking. Never throws for its exit status; kills it after `timeoutMs`,
  * stretched.
  */
-export function run(argv: readonly string[], timeoutMs = 30_000, input = ''): Promise<Finished> {
+export function run(
+  argv: readonly string[],
+  timeoutMs = 30_000,
+  input: string | Uint8Array = '',
+): Promise<Finished> {
   const limits = { timeout: timeoutMs * PATIENCE, killSignal: 'SIGKILL', maxBuffer: Infinity } as const;
   return new Promise((resolve, reject) => {
     const child = execFile('setpriv', guarded(argv), { env: cleanEnvironment(), ...limits }, (...result) => {

@@ -455,6 +455,36 @@ rootTest('Podman 5 and Docker share networks', problem, async (t) => {
     sub.match(await inspect(docker, 'labelled'), expected);
   });
 
+  await t.test("the flags and options of Podman's bridge are refused", async (sub) => {
+    for (const [flags, message] of Object.entries({
+      '--disable-dns': /do not support --disable-dns/,
+      '--dns 192.0.2.53': /do not support --dns/,
+      '--route 10.9.0.0/24,10.9.1.1': /do not support --route.*egress-via/,
+      '--opt isolate=true': /isolate=true would have no effect.*policy=deny/,
+      '--opt no_default_route=1': /--internal/,
+      '--opt com.docker.network.bridge.enable_icc=false': /policy=deny/,
+      '--opt vrf=red': /unknown --opt vrf/,
+    }))
+      sub.match(await podman.sh(`! podman network create -d overlayd ${flags} refused 2>&1`), message);
+    sub.notMatch(await podman.sh('podman network ls; overlayd networks ls'), 'refused');
+  });
+
+  await t.test("an older network keeps working with a bridge's option, which is an error", async (sub) => {
+    await podman.sh('podman network create -d overlayd --opt mtu=1300 older');
+    const option = '"com.docker.network.bridge.host_binding_ipv4": "127.0.0.1"';
+    await podman.sh(
+      `sed -i 's/"mtu":/${option}, &/' /etc/containers/networks/older.json && touch /etc/containers/networks`,
+    );
+    await podman.sh('podman run --rm --network older busybox sh -c :');
+
+    const findings = await podman.daemon.json<Finding[]>('doctor');
+    sub.match(
+      findings.find(({ what }) => what.includes('host_binding_ipv4')),
+      { check: 'docker-option', severity: 'error', what: /Podman's network "older"/ },
+    );
+    await podman.sh('podman network rm older');
+  });
+
   await t.test('a restart of overlayd', async (sub) => {
     const address = (await attachmentOf('echo', 'blue'))?.addresses[0]?.cidr.split('/')[0];
     await docker.sh('mkfifo input');
@@ -471,7 +501,17 @@ rootTest('Podman 5 and Docker share networks', problem, async (t) => {
     await podman.sh('podman network disconnect green db');
     await podman.sh('podman rm -f web');
     await setHealthy(false);
+    await podman.sh('podman create --name created --network blue --restart always my-server');
+    const firstStart = '! podman run -d --name first --network blue --restart on-failure my-server 2>&1';
+    sub.match(await podman.sh(firstStart), /overlayd does not respond/);
     await podman.startDaemon().ready(1);
+
+    await logs(/started containers that Podman could not start while overlayd was down: first"/);
+    sub.equal(
+      await podman.sh('podman inspect -f {{.State.Status}} first created | xargs'),
+      'running created',
+    );
+    await podman.sh('podman rm -f -t 0 first created');
 
     await echo('after');
     await until('the missed removals are applied', 10_000, async () =>

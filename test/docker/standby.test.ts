@@ -73,11 +73,26 @@ rootTest(
     t.match(errors, /^(.*overlayd is not running: .*unknown key "node-nam".*\s*){2}$/);
     await engine.docker('rm', '-f', 'job');
 
+    const firstStart = (verb: string, name: string, network: string, policy: string): Promise<Finished> => {
+      const flags = ['--init', '--name', name, '--network', network, '--restart', policy];
+      return engine.tryDocker(...verb.split(' '), ...flags, IMAGE, 'sleep', '100000');
+    };
+    t.match(await firstStart('create', 'created', 'blue', 'always'), { status: 0 });
+    t.match(await firstStart('run -d', 'first', 'blue', 'unless-stopped'), { stderr: /is not running/ });
+    t.match(await firstStart('run -d', 'first-beside', 'container:first', 'always'), {
+      stderr: /non running/,
+    });
+    t.match(await firstStart('run -d', 'once', 'blue', 'no'), { stderr: /is not running/ });
+
     service.configure(good);
     const running = async (): Promise<string[]> =>
       (await engine.running()).map(({ name }) => name).toSorted();
-    await until('the containers run', 30_000, async () => (await running()).length === 3);
-    t.strictSame(await running(), ['beside', 'db', 'web']);
+    await until('the containers run', 30_000, async () => (await running()).length >= 5);
+    t.strictSame(await running(), ['beside', 'db', 'first', 'first-beside', 'web']);
+    t.match(
+      await engine.docker('inspect', '-f', '{{.State.Status}}', 'created', 'once'),
+      /^created\s+created\s*$/,
+    );
 
     const { systemd } = service;
     const untilState = (state: string): Promise<unknown> =>

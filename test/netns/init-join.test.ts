@@ -62,8 +62,9 @@ netnsTest('init, join and invite make a closed and encrypted cluster', ['ping', 
   t.equal(statSync(clusterFileOf(ha)).mode & 0o777, 0o600);
   const first = tokenIn(init.stdout);
 
-  // The second has no daemon yet, and reads the token from stdin.
-  t.match(await command(hb, ['join', '-'], `${first}\n`), { status: 0, stdout: /Now run "overlayd run"/ });
+  // The second has no daemon yet, and reads the token from stdin, in the encoding of PowerShell's ">".
+  const saved = Buffer.from(`\ufeff${first}\r\n`, 'utf16le');
+  t.match(await command(hb, ['join', '-'], saved), { status: 0, stdout: /Now run "overlayd run"/ });
   const b = await startAlone(daemons, hb, argsOf(1));
   await allKnown(b, 2);
   t.notMatch(readFileSync(clusterFileOf(hb), 'utf8'), first, 'the stored token is deleted after its use');

@@ -45,7 +45,7 @@ export async function startAlone(
 }
 
 /** Runs a command on a host whose daemon may be stopped. */
-export function command(host: Host, args: readonly string[], stdin?: string): Promise<Finished> {
+export function command(host: Host, args: readonly string[], stdin?: string | Uint8Array): Promise<Finished> {
   const place = ['--socket', join(host.scratch, 'overlayd.sock'), '--state-dir', stateOf(host)];
   return host.exec([process.execPath, MAIN, ...args, ...place], 120_000, stdin);
 }

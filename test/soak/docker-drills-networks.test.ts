@@ -65,12 +65,14 @@ dockerTest('mishaps with networks on two hosts', async (t) => {
   });
 
   await t.test("the bridge driver's option that isolates containers has no effect", async (sub) => {
-    await h2.type(`${DRIVER} --subnet 10.63.0.0/24 -o com.docker.network.bridge.enable_icc=false cells`);
+    const options = '-o com.docker.network.bridge.enable_icc=false -o policy=deny';
+    await h2.type(`${DRIVER} --subnet 10.63.0.0/24 ${options} cells`);
     const { ipv4 } = await two.run('cell', 'cells');
     await two.run('neighbour', 'cells');
+    await h2.type('overlayd networks update cells --policy off');
     await runDrill(sub, {
       check: 'docker-option',
-      what: /enable_icc=false has no effect/,
+      what: /enable_icc=false of Docker's network "cells" has no effect/,
       ...onH2,
       works: async () => !(await reaches(two, 'neighbour', ipv4)),
     });

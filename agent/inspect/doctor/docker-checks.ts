@@ -4,8 +4,8 @@
  */
 import { canonicalCidr } from '../../../proto/prefix.ts';
 import { setting } from '../../platform/base/setting.ts';
-import { quoted } from '../../platform/base/shell.ts';
-import { optionOf } from '../../overlay/networks/options.ts';
+import { unmetOptionFindings } from '../../overlay/networks/bridge-options.ts';
+import { DOCKER_MTU } from '../../overlay/networks/given-options.ts';
 import { isDriver } from '../../runtimes/docker/driver/deps.ts';
 import { flawsOf } from './docker-addresses.ts';
 import type { DockerEndpoint, DockerFacts, DockerNetwork } from './docker-facts.ts';
@@ -22,7 +22,6 @@ export interface OwnFacts {
   readonly ports: readonly number[];
 }
 
-const DOCKER_MTU = 'com.docker.network.driver.mtu';
 const DEFAULT_MODE = 'bridge';
 
 export function checkDocker(docker: DockerFacts, own: OwnFacts): Finding[] {
@@ -244,38 +243,14 @@ function checkEgress(
   ];
 }
 
-// Finds options of Docker's bridge driver on overlayd networks, where they remain from a Compose file and
-// have no effect.
-
-const PREFIX = 'com.docker.network.bridge.';
-/** The values that Go's strconv.ParseBool reads as false. */
-const FALSE = /^(0|f|false)$/i;
-
-/** The fix for an option that restricts traffic on a bridge; undefined for other options. */
-function replacement(option: string, value: string, ours: KnownNetwork): string | undefined {
-  if (option === 'host_binding_ipv4' && !['0.0.0.0', '::'].includes(value))
-    return "The network's ports are open on all addresses of the host. Publish them with -p ADDRESS:PORT:PORT, and remove the option.";
-  if (option === 'enable_icc' && FALSE.test(value) && ours.policy !== 'deny')
-    return `The network's containers can reach each other. To let them accept only what their overlayd.allow labels list, on all hosts and at published ports too, run "overlayd networks update ${quoted(ours.name)} --policy deny".`;
-  if (option === 'enable_ip_masquerade' && FALSE.test(value) && optionOf(ours, 'masquerade'))
-    return 'Recreate the Docker network with --opt masquerade=false instead.';
-  return undefined;
-}
-
 function checkBridgeOptions(network: DockerNetwork, known: readonly KnownNetwork[]): Finding[] {
-  const { name, driver, options, overlay } = network;
-  if (!isDriver(driver, 'overlayd')) return [];
-  const ours = known.find((each) => each.name === overlay) ?? { name: overlay };
-  return Object.entries(options).flatMap(([key, value]): Finding | [] => {
-    if (!key.startsWith(PREFIX)) return [];
-    const fix = replacement(key.slice(PREFIX.length), value, ours);
-    return {
-      check: 'docker-option',
-      severity: fix === undefined ? 'info' : 'warn',
-      what: `the option ${key}=${value} has no effect on network "${name}"`,
-      cure: fix ?? 'Omit the option when you recreate the network.',
-    };
-  });
+  const { driver, overlay } = network;
+  if (!isDriver(driver, OWN)) return [];
+  return unmetOptionFindings(
+    network,
+    known.find((each) => each.name === overlay) ?? { name: overlay },
+    'Docker',
+  );
 }
 
 // Finds networks for which Docker shows the wrong subnet.

@@ -3,11 +3,13 @@
  * addresses and `--internal` of the old one, so that it is not more open.
  */
 import { quoted } from '../../platform/base/shell.ts';
+import { unmetOptions } from '../../overlay/networks/bridge-options.ts';
 import {
   NETWORK_OPTIONS,
   OPTION_KEYS,
   UPDATABLE_KEYS,
   isStored,
+  optionsOf,
   storedOptionOf,
 } from '../../overlay/networks/options.ts';
 import type { NetworkDetail } from '../../overlay/networks/schemas.ts';
@@ -67,6 +69,8 @@ export function recreateWithDriver(
   const lasting = (texts: Texts): Record<string, string> =>
     Object.fromEntries(Object.entries(texts).filter(([key]) => !CHANGEABLE.has(key)));
   const options = lasting(network.options);
+  // The driver would refuse these options, after the first half of the command has removed the network.
+  for (const { key } of unmetOptions(options, optionsOf(ours), 'Docker')) delete options[key];
   if (overlay !== name) options['name'] = overlay;
   if (ours.encrypted === true) options['encrypted'] = 'true';
   for (const key of OPTION_KEYS) {

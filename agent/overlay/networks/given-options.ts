@@ -19,7 +19,8 @@ const VNI_MAX = 0xff_ffff;
 const MTU_MIN = 68;
 const MTU_MAX = 65_485;
 /** Docker's own option, which its bridge driver accepts too. */
-const DOCKER_MTU = 'com.docker.network.driver.mtu';
+export const DOCKER_MTU = 'com.docker.network.driver.mtu';
+export const DOCKER_PREFIX = 'com.docker.';
 export const OPTION_NAMES = [
   'name',
   'vni',
@@ -43,8 +44,8 @@ export function readOptions(given: Readonly<Record<string, unknown>>): NetworkOp
     else if (name === 'vni') options.vni = integer(name, value, 1, VNI_MAX);
     else if (name === 'mtu' || name === DOCKER_MTU) options.mtu = integer(name, value, MTU_MIN, MTU_MAX);
     else if (name === 'encrypted') options.encrypted = truth(name, value);
-    // Docker and swarm add options of their own.
-    else if (!name.startsWith('com.docker.')) throw unknown(name);
+    // bridge-options.ts judges Docker's other options, which an existing network may have.
+    else if (!name.startsWith(DOCKER_PREFIX)) throw unknown(name);
   }
 
   return options;

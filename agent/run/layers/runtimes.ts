@@ -17,6 +17,7 @@ import { Machines } from '../../runtimes/manual/machines.ts';
 import { PluginsFeature } from '../../runtimes/plugins/feature.ts';
 import { BridgeNames } from '../../runtimes/podman/bridge-names.ts';
 import { HealthWatcher } from '../../runtimes/podman/health-watcher.ts';
+import { podmanOptionFindings } from '../../runtimes/podman/network-options.ts';
 import { systemRng } from '../../platform/base/entropy.ts';
 import type { Status } from '../../inspect/status/schemas.ts';
 import type { DatapathLayer } from './datapath.ts';
@@ -119,6 +120,7 @@ export async function openRuntimes(
   const podman = features.add(
     new HealthWatcher({ socket: config.podmanSocket, attachments, endpoints, log }),
   );
+  features.add({ findings: () => podmanOptionFindings(config.podmanSocket, local) });
   const plugins = features.add(
     new PluginsFeature({
       socket: config.socket,

@@ -1,10 +1,12 @@
 /**
- * Starts containers whose automatic start failed because overlayd was down. Docker does not retry; overlayd
- * does, once, when both are running. Docker clears a container's error when it runs, so a container that a
- * user stopped has none.
+ * Starts containers whose start failed because overlayd was down, if their restart policy asks for that.
+ * Docker does not retry; overlayd does, once, when both are running. Only a failed start records an error,
+ * and Docker clears it when the container runs. So a container that a user has stopped or only created has
+ * none. Podman does the same.
  */
 import { OverlaydError } from '../../platform/base/errors.ts';
 import type { Log } from '../../platform/base/log.ts';
+import type { Engine } from '../../overlay/networks/bridge-options.ts';
 import type { DockerApi } from '../engine-api/api.ts';
 import type { DockerContainer, DockerNetwork } from '../engine-api/schemas.ts';
 import { isDriver } from './driver/deps.ts';
@@ -15,7 +17,10 @@ export interface FailedStart {
   readonly name: string;
 }
 
-type Containers = Pick<DockerApi, 'exited' | 'container' | 'sharing'>;
+/** The messages of packaging/plugin.sh. */
+const PLUGIN_SCRIPT_ERROR = /overlayd (does not respond on|is stopping)/;
+
+type Containers = Pick<DockerApi, 'notRunning' | 'container' | 'sharing'>;
 
 /**
  * Failed containers on `driverName`'s networks, oldest first, each before those that share its network
@@ -32,7 +37,7 @@ export async function failedStarts(
   );
   if (ours.length === 0) return [];
   const failed: FailedStart[] = [];
-  for (const id of (await api.exited(ours.map(({ Id }) => Id))).toReversed()) {
+  for (const id of (await api.notRunning(ours)).toReversed()) {
     if (seen.has(id)) continue;
     // It may have been removed, or be starting: Docker answers only after that.
     const container = await api.container(id).catch(() => undefined);
@@ -46,7 +51,7 @@ export async function failedStarts(
 /** `--network container:NAME`: Docker starts them only while that one runs. */
 async function sharers(api: Containers, id: string): Promise<FailedStart[]> {
   const failed: FailedStart[] = [];
-  for (const other of await api.sharing(id, 'exited')) {
+  for (const other of await api.sharing(id, 'not running')) {
     const container = await api.container(other).catch(() => undefined);
     if (container?.State.Error.includes('of a non running container') === true && wouldRestart(container))
       failed.push(toStart(other, container));
@@ -59,39 +64,43 @@ const toStart = (id: string, { Name }: DockerContainer): FailedStart => ({
   name: Name.replace(/^\//, ''),
 });
 
-/** Errors that Docker records after an answer from the standby socket, and after none. */
+/** The errors after a response of the standby socket or the plugin script, and after none. */
 function isOurs(error: string, driverName: string): boolean {
   return (
     error.includes(NOT_RUNNING) ||
+    PLUGIN_SCRIPT_ERROR.test(error) ||
     error.includes(`plugin "${driverName}" not found`) ||
     error.includes(`/${driverName}.sock: connect: `)
   );
 }
 
-/** The same rule as Docker's at its start. */
-function wouldRestart({
-  State,
-  RestartCount,
-  HostConfig: { RestartPolicy: policy },
-}: DockerContainer): boolean {
+/** The same rule as Docker's at its start. A failed start counts as a failure of the container. */
+function wouldRestart({ RestartCount, HostConfig: { RestartPolicy: policy } }: DockerContainer): boolean {
   if (policy.Name !== 'on-failure') return policy.Name === 'always' || policy.Name === 'unless-stopped';
   const { MaximumRetryCount: most } = policy;
-  return State.ExitCode !== 0 && (most === 0 || RestartCount < most);
+  return most === 0 || RestartCount < most;
 }
 
 export class ContainerStarter {
   readonly #api: Containers & Pick<DockerApi, 'start'>;
   readonly #driverName: string;
   readonly #log: Log;
+  readonly #engine: Engine;
   /** While overlayd runs, no start fails because of it, so each container is checked once. */
   readonly #seen = new Set<string>();
   #isBusy = false;
   #isClosed = false;
 
-  constructor(api: Containers & Pick<DockerApi, 'start'>, driverName: string, log: Log) {
+  constructor(
+    api: Containers & Pick<DockerApi, 'start'>,
+    driverName: string,
+    log: Log,
+    engine: Engine = 'Docker',
+  ) {
     this.#api = api;
     this.#driverName = driverName;
     this.#log = log;
+    this.#engine = engine;
   }
 
   close(): void {
@@ -100,15 +109,17 @@ export class ContainerStarter {
 
   /**
    * `networks`: all of Docker's networks. Handlers of Docker's calls must not wait for this, because starting
-   * a container causes such calls.
+   * a container causes such calls. Resolves to false if the containers could not be listed.
    */
-  async startFailed(networks: readonly DockerNetwork[]): Promise<void> {
-    if (this.#isBusy) return;
+  async startFailed(networks: readonly DockerNetwork[]): Promise<boolean> {
+    if (this.#isBusy) return false;
     this.#isBusy = true;
     try {
       await this.#start(await failedStarts(this.#api, networks, this.#driverName, this.#seen));
+      return true;
     } catch (err) {
       this.#log.debug({ err }, 'containers with a failed start could not be listed');
+      return false;
     } finally {
       this.#isBusy = false;
     }
@@ -125,9 +136,10 @@ export class ContainerStarter {
       } catch (err) {
         const isForbidden = err instanceof OverlaydError && err.details['status'] === 403;
         const names = isForbidden ? failed.slice(index).map((each) => each.name) : [name];
+        const command = this.#engine === 'Docker' ? 'docker start' : 'podman start';
         this.#log.warn(
           { err },
-          `cannot restart containers that failed to start while overlayd was down; run: docker start ${names.join(' ')}`,
+          `cannot restart containers that failed to start while overlayd was down; run: ${command} ${names.join(' ')}`,
         );
         if (isForbidden) break;
       }
@@ -135,7 +147,7 @@ export class ContainerStarter {
     if (started.length === 0) return;
     this.#log.info(
       { count: started.length },
-      `started containers that Docker could not start while overlayd was down: ${started.join(' ')}`,
+      `started containers that ${this.#engine} could not start while overlayd was down: ${started.join(' ')}`,
     );
   }
 }

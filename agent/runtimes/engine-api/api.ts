@@ -49,6 +49,7 @@ const CHANGE_MS = 60_000;
 /** 1,000 containers on a network are 300 kB. */
 const ANSWER_MAX_BYTES = 32 << 20;
 const CACHED_IMAGES_MAX = 256;
+const NOT_RUNNING_STATES = ['exited', 'created'];
 
 /** A byte stream that ends when `signal` aborts or Docker stops. */
 export type ByteStream = AsyncIterable<Uint8Array>;
@@ -111,9 +112,11 @@ export class DockerApi {
     return this.#containers('');
   }
 
-  /** IDs of stopped containers on any of these networks, newest first. */
-  exited(networks: readonly string[]): Promise<string[]> {
-    const filters = JSON.stringify({ status: ['exited'], network: networks });
+  /** IDs of the containers that have exited or never run, on any of these networks, newest first. */
+  notRunning(networks: readonly Pick<DockerNetwork, 'Id' | 'Name'>[]): Promise<string[]> {
+    // A container that has never run knows its network only by name.
+    const network = networks.flatMap(({ Id, Name }) => [Id, Name]);
+    const filters = JSON.stringify({ status: NOT_RUNNING_STATES, network });
     return this.#containers(`?all=1&filters=${encodeURIComponent(filters)}`);
   }
 
@@ -181,8 +184,9 @@ export class DockerApi {
   }
 
   /** IDs of running (or of stopped) containers that share this one's network namespace. */
-  async sharing(id: string, state: 'running' | 'exited' = 'running'): Promise<string[]> {
-    const query = state === 'running' ? '' : `?all=1&filters=${encodeURIComponent('{"status":["exited"]}')}`;
+  async sharing(id: string, state: 'running' | 'not running' = 'running'): Promise<string[]> {
+    const filters = encodeURIComponent(JSON.stringify({ status: NOT_RUNNING_STATES }));
+    const query = state === 'running' ? '' : `?all=1&filters=${filters}`;
     const rows = await this.#get(`/containers/json${query}`, z.array(listedSchema));
     return rows.filter(({ HostConfig }) => HostConfig.NetworkMode === `container:${id}`).map(({ Id }) => Id);
   }

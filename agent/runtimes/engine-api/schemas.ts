@@ -127,7 +127,6 @@ export const containerSchema = z.object({
   State: z.object({
     /** 0 if the container is not running. */
     Pid: z.number().default(0),
-    ExitCode: z.number().default(0),
     Paused: z.boolean().default(false),
     /** Error of the last failed start. */
     Error: text,

@@ -4,6 +4,7 @@
  */
 import type { Rng } from '../../../proto/env.ts';
 import { lostProtectionText } from '../../../proto/networks/protections.ts';
+import { refuseUnmetOptions } from '../../overlay/networks/bridge-options.ts';
 import { readOptions } from '../../overlay/networks/given-options.ts';
 import type { NetworkSpec, Networks } from '../../overlay/networks/interface.ts';
 import { specOf } from '../../overlay/networks/network-spec.ts';
@@ -22,9 +23,19 @@ export interface CreateDeps {
   readonly rng: Rng;
 }
 
+/** The plugin script refuses --disable-dns, because the request does not show that flag. */
+const FLAG_ADVICE = {
+  '--ip-range': 'overlayd divides the subnet among the hosts.',
+  '--route': 'To send the traffic to a prefix via one host, use --opt egress-via=PREFIX@HOST.',
+  '--dns': "overlayd forwards the queries for outside names to the host's DNS servers.",
+  '--interface-name': 'overlayd creates no Linux bridge.',
+  '--ipam-driver': 'overlayd allocates the addresses, because they must be unique on all hosts.',
+} as const;
+
 /** Returns the network as Podman has to store it. Throws OverlaydError. */
 export async function createNetwork(network: PodmanNetwork, deps: CreateDeps): Promise<PodmanNetwork> {
   refuseUnsupportedFlags(network);
+  refuseUnmetOptions(network.options ?? {}, 'Podman');
   const given = specOfNetwork(network);
   const spec = network.ipv6_enabled === true ? withIpv6(given, deps) : given;
   const isNew = deps.networks.find(spec.name) === undefined;
@@ -79,10 +90,10 @@ function refuseUnsupportedFlags(network: PodmanNetwork): void {
     '--interface-name': network.network_interface,
     '--ipam-driver': !['', 'none'].includes(network.ipam_options?.['driver'] ?? ''),
   };
-  const [flag] = Object.entries(flags).find(([, isGiven]) => Boolean(isGiven)) ?? [];
+  const flag = (Object.keys(flags) as (keyof typeof flags)[]).find((each) => Boolean(flags[each]));
   if (flag === undefined) return;
   throw new OverlaydError('OVL_PODMAN_OPTION', `overlayd's networks do not support ${flag}`, {
-    hint: `Create the network without ${flag}.`,
+    hint: `Create the network without ${flag}. ${FLAG_ADVICE[flag]}`,
     exitCode: 2,
   });
 }

@@ -28,17 +28,14 @@ async function ping(
 const reach = scenario(
   'reach',
   async (site) => {
-    const blue = await site.network('blue', {
-      ipv6: true,
-      args: () => ['--opt=com.docker.network.bridge.host_binding_ipv4=127.0.0.1'],
-    });
+    const blue = await site.network('blue', { ipv6: true });
     const vault = await site.network('vault', { args: () => ['--internal'] });
     const fixed = [`--ip=${blue.ipv4}0.9`, `--ip6=${blue.ipv6}${HOST_ID}`, `--mac-address=${MAC}`];
     const [client, db, safe] = await Promise.all([
       site.run('client', blue),
       site.run('db', blue, {
         far: true,
-        args: [...fixed, '--sysctl=net.ipv4.icmp_echo_ignore_broadcasts=0', '-p', '8080:80'],
+        args: [...fixed, '--sysctl=net.ipv4.icmp_echo_ignore_broadcasts=0'],
       }),
       site.run('safe', vault, { far: true }),
     ]);
@@ -118,12 +115,15 @@ const reach = scenario(
     {
       name: 'the bridge option host_binding_ipv4',
       observe: (_, site) =>
-        Promise.all([
-          site.fetchFrom(site.far.host, '127.0.0.1:8080'),
-          site.fetchFrom(site.lab.outside, `${site.far.host.ipv4}:8080`),
-        ]),
-      expected: ['db', 'failed'],
-      differs: { by: DIFFERENCES.bridgeOptions, overlayd: ['db', 'db'] },
+        site
+          .network('bound', { args: () => ['--opt=com.docker.network.bridge.host_binding_ipv4=127.0.0.1'] })
+          .then(
+            () => 'created',
+            (error: Error) =>
+              /would have no effect.*-p 127\.0\.0\.1:/.test(error.message) ? 'refused' : error,
+          ),
+      expected: 'created',
+      differs: { by: DIFFERENCES.bridgeOptions, overlayd: 'refused' },
     },
   ],
 );

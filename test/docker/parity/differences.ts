@@ -76,7 +76,7 @@ export const DIFFERENCES = {
     reason: 'Otherwise, it could pose as a container on any host.',
   },
   bridgeOptions: {
-    what: 'The options `com.docker.network.bridge.*` have no effect. `overlayd doctor` names them.',
+    what: 'Options such as `com.docker.network.bridge.enable_icc=false` are refused, unless the network has their effect.',
     reason: 'They configure a Linux bridge, which overlayd does not use.',
   },
   daemonDown: {

@@ -29,7 +29,7 @@ export const CHECKS = {
     'networks.md#networks-in-docker',
   ],
   'docker-option': [
-    'An option of a Docker network or container has no effect.',
+    'An option of a network or container of Docker or Podman has no effect.',
     'docker.md#differences-from-a-bridge-network',
   ],
   'docker-standby': ['Docker would take minutes to start while overlayd is down.', 'docker.md#start-order'],

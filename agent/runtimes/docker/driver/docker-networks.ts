@@ -11,6 +11,7 @@ import { DOCKER_LABEL } from '../../../../proto/networks/docker-successors.ts';
 import { addressOf } from '../../../../proto/prefix.ts';
 import { OverlaydError } from '../../../platform/base/errors.ts';
 import { setting } from '../../../platform/base/setting.ts';
+import { refuseUnmetOptions } from '../../../overlay/networks/bridge-options.ts';
 import { checkHostGateway } from '../../../overlay/networks/host-gateway.ts';
 import type { AddressPlan, NetworkRecord, PoolRecord } from './driver-store.ts';
 import type { DriverDeps } from './deps.ts';
@@ -55,6 +56,8 @@ export class DockerNetworks {
   async create(request: Creation): Promise<object> {
     const generic = request.Options[GENERIC];
     const options = typeof generic === 'object' && generic !== null ? { ...generic } : {};
+    // A node of a swarm repeats this call for an existing network, whose options the manager has accepted.
+    if (this.#deps.scope === 'local') refuseUnmetOptions(options, 'Docker');
     const record = this.#record(request, options, request.Options[INTERNAL] === true);
     if (record.options.name !== undefined) {
       try {
@@ -71,6 +74,8 @@ export class DockerNetworks {
 
   /** Swarm's manager passes these options to CreateNetwork on every node. */
   allocate(request: Creation): object {
+    if (!this.#wasAllocated(request)) refuseUnmetOptions(request.Options, 'Docker');
+
     // Swarm leaves the address space empty here.
     const global = (each: PoolData): PoolData => ({
       ...each,
@@ -81,6 +86,13 @@ export class DockerNetworks {
     const record = this.#record({ ...request, ...data }, request.Options, false);
     void this.#resolver.resolveSoon(record.id).then(() => this.#claimReserved(record.id));
     return { Options: request.Options };
+  }
+
+  /** Each new leader of the swarm allocates all networks again, and may have no record of them. */
+  #wasAllocated({ NetworkID: id, IPv4Data }: Creation): boolean {
+    const { store, networks } = this.#deps;
+    const pools = IPv4Data.map(({ Pool }) => Pool);
+    return store.networks.has(id) || networks.list().some(({ subnet = '' }) => pools.includes(subnet));
   }
 
   async free({ NetworkID: id }: { readonly NetworkID: string }): Promise<object> {

@@ -216,14 +216,25 @@ void tap.test('options of the bridge driver on an overlayd network', async (t) =
     Object.entries(given).map(([key, value]) => [`com.docker.network.bridge.${key}`, value]),
   );
   const found = checkDocker(docker({ driver: 'overlayd', options: { ...all, mesh: '' } }), OWN);
-  t.strictSame(
-    found.map(({ severity }) => severity),
-    ['warn', 'warn', 'info', 'info'],
-  );
-  t.match(found[0], {
-    check: 'docker-option',
-    what: /host_binding_ipv4=127\.0\.0\.1 has no effect on network "ov"/,
+  const error = { check: 'docker-option', severity: 'error' };
+  t.equal(found.length, 3);
+  t.match(found, [
+    {
+      ...error,
+      what: /host_binding_ipv4=127\.0\.0\.1 of Docker's network "ov" has no effect/,
+      cure: /-p 127/,
+    },
+    { ...error, what: /enable_icc=false/, cure: /"overlayd networks update ov --policy deny"/ },
+    { ...error, what: /name=br0/ },
+  ]);
+
+  const known = [{ name: 'ov', subnet: '10.79.0.0/20', labels: { 'overlayd.policy': 'deny' } }];
+  const closed = checkDocker(docker({ driver: 'overlayd', ipamDriver: 'overlayd', options: all }), {
+    ...OWN,
+    known,
   });
+  t.match(closed, [{ what: /host_binding_ipv4/ }, { what: /name=br0/ }, { check: 'docker-subnet' }]);
+  t.notMatch(closed[2]!.cure, /host_binding_ipv4|br0/, 'a fix recreates the network without refused options');
   t.strictSame(checkDocker(docker({ driver: 'bridge', options: all }), OWN), []);
 });
 

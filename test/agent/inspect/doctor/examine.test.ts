@@ -98,8 +98,11 @@ void tap.test('containers that Docker could not start without the daemon', async
   await docker.start();
   t.teardown(() => docker.stop());
   docker.networks.set('n1', { Id: 'n1', Name: 'blue', Driver: 'overlayd', Containers: {} });
-  docker.others.set('/containers/json?all=1&filters={"status":["exited"],"network":["n1"]}', [{ Id: 'c1' }]);
-  docker.others.set('/containers/json?all=1&filters={"status":["exited"]}', [{ Id: 'c1' }]);
+  docker.others.set(
+    '/containers/json?all=1&filters={"status":["exited","created"],"network":["n1","blue"]}',
+    [{ Id: 'c1' }],
+  );
+  docker.others.set('/containers/json?all=1&filters={"status":["exited","created"]}', [{ Id: 'c1' }]);
   docker.others.set('/containers/c1/json', {
     Name: '/web',
     State: { Error: 'IpamDriver.RequestAddress: overlayd is not running' },

@@ -30,11 +30,11 @@ async function setUp(
   const names = Object.keys(containers);
   // Docker lists the newest first.
   docker.others.set(
-    '/containers/json?all=1&filters={"status":["exited"],"network":["n1"]}',
+    '/containers/json?all=1&filters={"status":["exited","created"],"network":["n1","blue"]}',
     names.flatMap((Id) => (Id.startsWith('beside_') ? [] : [{ Id }])).toReversed(),
   );
   docker.others.set(
-    '/containers/json?all=1&filters={"status":["exited"]}',
+    '/containers/json?all=1&filters={"status":["exited","created"]}',
     names.map((Id) => {
       const NetworkMode = Id.startsWith('beside_') ? `container:${Id.replace('beside_', '')}` : 'blue';
       return { Id, HostConfig: { NetworkMode } };

@@ -156,6 +156,48 @@ void tap.test('options are read strictly', async (t) => {
   await t.rejects(create({ encrypted: '' }), { message: /there is no keyring\. .*set keyring in / });
 });
 
+void tap.test(
+  "an option of Docker's own drivers is in force, or is refused with its replacement",
+  async (t) => {
+    const scene = setUp(t);
+    const optionsOf = (texts: string): Record<string, string> =>
+      Object.fromEntries(
+        texts.split(' ').map((text) => text.replace(/^\./, 'com.docker.network.').split('=')),
+      );
+
+    for (const [texts, advice] of Object.entries({
+      '.bridge.host_binding_ipv4=127.0.0.1': /open on all addresses.*-p 127\.0\.0\.1:/,
+      '.bridge.host_binding_ipv4=::': /open on all addresses/,
+      '.bridge.enable_icc=false': /--opt policy=deny/,
+      '.bridge.enable_icc=0 policy=labels': /--opt policy=deny/,
+      '.bridge.enable_ip_masquerade=false': /--opt masquerade=false/,
+      '.bridge.gateway_mode_ipv4=isolated': /--internal --opt host-gateway=false/,
+      '.bridge.gateway_mode_ipv6=routed': /--opt masquerade=false/,
+      '.bridge.inhibit_ipv4=true': /--opt host-gateway=false/,
+      '.bridge.trusted_host_interfaces=eth1': /address of that interface/,
+      '.bridge.name=br0': /no Linux bridge/,
+      '.host_ipv4=192.0.2.1': /egress-via/,
+      '.internal=true': /Use --internal/,
+      '.bridge.enable_ic=false': /did you mean "com\.docker\.network\.bridge\.enable_icc"/,
+      '.bridge.of_a_later_docker=1': /does not know it/,
+      '.bridge.name=br0 .bridge.enable_icc=false': /name=br0 .*; .*enable_icc=false /,
+    }))
+      await t.rejects(scene.createNetwork('x', { options: optionsOf(texts) }), { message: advice }, texts);
+    t.equal(scene.store.pools.size + scene.store.networks.size + scene.networks.list().length, 0);
+
+    for (const [index, texts] of [
+      '.bridge.enable_icc=false policy=deny',
+      '.bridge.enable_ip_masquerade=false masquerade=false',
+      '.bridge.inhibit_ipv4=true host-gateway=false',
+      '.bridge.enable_icc=true .bridge.enable_ip_masquerade=true .bridge.host_binding_ipv4=0.0.0.0',
+      '.bridge.gateway_mode_ipv4=nat .enable_ipv6=false .advertise_addr_nmsgs=1',
+    ].entries()) {
+      await t.resolves(scene.createNetwork(`met${index}`, { options: optionsOf(texts) }), texts);
+      await resolved(scene, `met${index}`);
+    }
+  },
+);
+
 void tap.test('--ip, --mac-address, --internal, --aux-address, --ipv6', async (t) => {
   const scene = setUp(t);
   const blue = await scene.createNetwork('blue', {

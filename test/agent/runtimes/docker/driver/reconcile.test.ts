@@ -126,6 +126,18 @@ void tap.test('our own state may be lost: Docker knows the rest', async (t) => {
   t.equal(scene.store.pools.size + scene.store.networks.size, 0);
 });
 
+void tap.test('an older network keeps working with an option that is now refused', async (t) => {
+  const { scene, blue } = await withBlue(t);
+  const Options = { 'com.docker.network.bridge.host_binding_ipv4': '127.0.0.1' };
+  scene.shown.set(blue, { ...scene.shown.get(blue)!, Options });
+  await restart(scene);
+  await scene.stopContainer(blue, await scene.startContainer(blue));
+
+  writeFileSync(scene.file, '');
+  await restart(scene);
+  await t.resolves(scene.startContainer(blue), 'also if its record has to be restored from Docker');
+});
+
 void tap.test('a network that another host took away is made again as it was', async (t) => {
   const { scene, blue } = await withBlue(t);
   const vni = scene.networks.find('blue')?.vni;

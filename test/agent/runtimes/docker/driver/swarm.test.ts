@@ -17,13 +17,13 @@ async function setUp(t: Test): Promise<PluginScene> {
 }
 
 /** What a manager asks when it begins to lead; returns its pool. */
-async function lead(scene: PluginScene): Promise<string> {
+async function lead(scene: PluginScene, Options: object = {}): Promise<string> {
   const pool = { AddressSpace: 'overlayd-global', Pool: '10.60.0.0/16' };
   const { PoolID } = await scene.call('IpamDriver.RequestPool', pool);
   await scene.call('IpamDriver.RequestAddress', { PoolID, Address: '10.60.0.1', Options: GATEWAY });
   await scene.call('NetworkDriver.AllocateNetwork', {
     NetworkID: MESH,
-    Options: {},
+    Options,
     IPv4Data: [{ AddressSpace: '', Pool: '10.60.0.0/16', Gateway: '10.60.0.1/16' }],
     IPv6Data: [],
   });
@@ -68,4 +68,22 @@ void tap.test('another leader gets the addresses that the last one gave', async 
   for (const Address of ['10.60.0.2', '10.60.0.9'])
     await scene.call('IpamDriver.ReleaseAddress', { PoolID: pool, Address });
   t.equal(scene.addresses.held.size, 0);
+});
+
+void tap.test("a bridge's option is refused for a new network, and not for an older one", async (t) => {
+  const scene = await setUp(t);
+  const options = { 'com.docker.network.bridge.enable_icc': 'false' };
+  await t.rejects(lead(scene, options), { message: /--opt policy=deny/ });
+
+  await lead(scene);
+  await t.resolves(lead(scene, options), 'the manager has restarted');
+  scene.store.deleteNetwork(MESH);
+  await t.resolves(lead(scene, options), 'another manager leads');
+
+  const creation = scene.call('NetworkDriver.CreateNetwork', {
+    NetworkID: MESH,
+    Options: { 'com.docker.network.generic': options },
+    IPv4Data: [{ AddressSpace: 'overlayd-global', Pool: '10.60.0.0/16', Gateway: '10.60.0.1/16' }],
+  });
+  await t.resolves(creation, 'a node starts its first task');
 });
