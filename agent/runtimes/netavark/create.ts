@@ -26,7 +26,8 @@ export interface CreateDeps {
 /** The plugin script refuses --disable-dns, because the request does not show that flag. */
 const FLAG_ADVICE = {
   '--ip-range': 'overlayd divides the subnet among the hosts.',
-  '--route': 'To send the traffic to a prefix via one host, use --opt egress-via=PREFIX@HOST.',
+  '--route':
+    'To send the traffic to a prefix via one host, use an option such as --opt egress-via=192.0.2.0/24@HOST.',
   '--dns': "overlayd forwards the queries for outside names to the host's DNS servers.",
   '--interface-name': 'overlayd creates no Linux bridge.',
   '--ipam-driver': 'overlayd allocates the addresses, because they must be unique on all hosts.',
