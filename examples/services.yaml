@@ -11,7 +11,7 @@ services:
     command: sh -c 'mkdir -p /www && hostname >/www/index.html && exec httpd -f -p 80 -h /www'
     networks: [front]
     ports: ['8080:80']
-    # The replicas have the same container names on both hosts. This tells `overlayd doctor` that it is intended.
+    # The replicas have the same container names on both hosts. Without this label, the second host refuses them.
     labels: [overlayd.service=web]
     healthcheck:
       test: [CMD, wget, -qO-, 'http://127.0.0.1/']

@@ -65,3 +65,8 @@ export function isPod({ compiled, names }: EndpointPolicy): boolean {
 
 /** The key of the set of this host's own addresses, for `CompiledRules`. */
 export const THIS_HOST = 'overlayd this-host';
+
+/** Whether a container has a list of rules of its own. Groups alone protect nothing. */
+export function hasRules(policy: Pick<EndpointPolicy, 'allow' | 'allowOut'> | undefined): boolean {
+  return (policy?.allow ?? policy?.allowOut) !== undefined;
+}

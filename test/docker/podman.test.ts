@@ -14,6 +14,7 @@ import { DocumentedCommands } from './documented.ts';
 import { DOCKER, engineProblem } from './engine.ts';
 import { installPodman, startPodmanApi } from './podman.ts';
 import { RuntimeHost, backendsOf, runtimeProblem } from './runtime-host.ts';
+import { treatAsOlder } from '../netns/older-containers.ts';
 
 const CLIENT_ADDRESS_SERVER = fileURLToPath(new URL('ports-child.js', import.meta.url));
 const OUTSIDE_DNS = fileURLToPath(new URL('parity/outside-dns-child.js', import.meta.url));
@@ -90,14 +91,7 @@ rootTest('Podman 5 and Docker share networks', problem, async (t) => {
     await podman.untilPrints(`busybox ${fetchPage('127.0.0.1:8080')}`, web);
     sub.equal(await podman.sh(`podman exec web ${fetchPage('www')}`), web);
 
-    await podman.sh(
-      'podman run -d --network blue --name echo --dns 192.0.2.53 -p 9000-9001:80-81 -p 9001:81/udp my-server',
-    );
-    sub.notMatch(
-      await podman.sh('podman exec echo busybox cat /etc/resolv.conf'),
-      '192.0.2.53',
-      'as documented, --dns is ignored',
-    );
+    await podman.sh('podman run -d --network blue --name echo -p 9000-9001:80-81 -p 9001:81/udp my-server');
     const server = podman.spawn(
       `${await beside('echo')} '${process.execPath}' '${CLIENT_ADDRESS_SERVER}' 81`,
     );
@@ -217,6 +211,7 @@ rootTest('Podman 5 and Docker share networks', problem, async (t) => {
     until(`the log has ${what.source}`, 60_000, () => what.test(podman.daemon.process.log()));
   await t.test("without Podman's API, an ignored label and a bypassed list are errors", async (sub) => {
     await podman.sh('podman network create -d overlayd --opt policy=labels leaky');
+    treatAsOlder(podman.host);
     await podman.sh(
       'podman run -d --name job --network leaky:allow-out=db --network local --label overlayd.allow=db my-server',
     );
@@ -414,7 +409,6 @@ rootTest('Podman 5 and Docker share networks', problem, async (t) => {
       [`${ZONE['other.example.com'][0]}:80`]: 'refused',
     });
 
-    // Podman passes --dns only to a bridge.
     await podman.sh('podman network create --internal inner');
     await podman.sh('podman run -d --network inner --name cache my-server');
     await expect(`${network} --network inner --dns ${outside.ipv4}`, 'glibc', {
@@ -424,6 +418,8 @@ rootTest('Podman 5 and Docker share networks', problem, async (t) => {
     });
     sub.strictSame([...new Set(server.queries())], ['api.example.com', 'a.b.example.org']);
     sub.strictSame(ownServer.queries(), ['api.example.com']);
+    await expect(`${network} --dns ${outside.ipv4}`, 'musl', { 'a.b.example.org:80/4': 'ok' });
+    sub.ok(ownServer.queries().includes('a.b.example.org'), '--dns applies without a bridge too');
 
     await podman.sh('overlayd networks update named --allow-out dns:other.example.com:80');
     await expect('--network named', 'musl', {

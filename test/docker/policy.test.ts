@@ -15,6 +15,7 @@ import { DriverHosts, dockerTest } from './driver-hosts.ts';
 import { IMAGE } from './engine.ts';
 import type { DockerContainer } from './engine.ts';
 import { stallingSocket } from './stalling-socket.ts';
+import { treatAsOlder } from '../netns/older-containers.ts';
 
 const COMPOSE = `
 version: '2.4'
@@ -187,6 +188,7 @@ dockerTest("policy from Docker's labels", async (t) => {
   await t.test('the doctor and the log report protections without effect', async () => {
     const confined = ['--label', 'overlayd.allow-out=db'];
     await engine.docker('network', 'create', '-o', 'policy=deny', 'plain');
+    treatAsOlder(host);
     const networks = {
       sidecar: `container:${web.name}`,
       bridged: 'plain',
@@ -285,6 +287,7 @@ dockerTest("policy from Docker's labels", async (t) => {
   });
 
   await hosts.createNetwork('blue', ['--subnet', '10.91.0.0/24']);
+  treatAsOlder(host);
   const old = await start('old', 'blue', ['--label', 'overlayd.allow=witness:80']);
   const witness = await start('stranger', 'blue', []);
   const docker = await stallingSocket(t, join(host.scratch, 'stalling.sock'), engine.socket);
@@ -292,9 +295,7 @@ dockerTest("policy from Docker's labels", async (t) => {
   await t.test(
     'a mode applies to the running containers of an older overlayd, and follows a rename',
     async (sub) => {
-      await reports(
-        /the rules of container "old" are ignored, because network "blue" has the policy mode off/,
-      );
+      await reports(/the rules of container "old" are ignored, because network "blue" has no policy mode/);
       await hosts.stopDaemon(0);
       // A released overlayd has stored no policy.
       const journal = join(host.scratch, 'state', 'docker.jsonl');

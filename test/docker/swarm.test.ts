@@ -241,7 +241,16 @@ dockerTest(
 
     const driver = ['-d', PLUGIN, '--ipam-driver', PLUGIN, '--subnet', '10.60.0.0/16'];
     // The fast path forwards only unencrypted traffic between hosts.
-    await manager.docker('network', 'create', ...driver, '--opt', 'encrypted=false', 'mesh');
+    await manager.docker(
+      'network',
+      'create',
+      ...driver,
+      '--opt',
+      'encrypted=false',
+      '--opt',
+      'policy=off',
+      'mesh',
+    );
     await createService(manager, 'web', 'dnsrr');
     const before = await replicas(manager, engines, 'web');
     t.equal(new Set(before.map(({ address }) => address)).size, 2, 'two addresses');

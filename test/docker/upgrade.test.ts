@@ -53,6 +53,7 @@ async function upgradeOneHost(t: Test): Promise<void> {
     args: ['--label', 'overlayd.service=db', '-p', '8081:80', '--network-alias=site.example.test'],
   });
   const newVault = await current.run('vault2', 'red');
+  await old.run('ruled', 'blue', { args: ['--label', 'overlayd.allow=db'] });
 
   const allWork = async (sub: Test): Promise<void> => {
     await fetches(sub, web, 'http://db/', 'db1');
@@ -66,6 +67,11 @@ async function upgradeOneHost(t: Test): Promise<void> {
     await fetches(sub, oldVault, `http://${old.host.ipv4}:8081/`, 'db1');
   };
   await t.test('names, services, mesh ports and encryption work between the two versions', allWork);
+  await t.test('a container of the release holds its name', async (sub) => {
+    await sub.rejects(current.run('ruled', 'blue'), /already runs on network .?"blue.?", on host h1/);
+    await old.docker('stop', '-t', '0', 'ruled');
+    await sub.resolves(current.docker('start', 'ruled'), 'until it stops');
+  });
 
   const [service] = await hosts.daemon(OLD).json<{ addresses: [string] }[]>('services', 'inspect', 'db');
   const streams = {
@@ -98,13 +104,15 @@ async function upgradeOneHost(t: Test): Promise<void> {
   await t.test('they all work after the upgrade', allWork);
   const later = await old.run('later', 'blue');
   t.notOk([web.ipv4, db.ipv4].includes(later.ipv4), 'a new container gets an unused address');
+  await t.resolves(old.docker('start', 'ruled'), 'an older container starts despite its name and its rules');
+  await t.rejects(old.run('db1', 'blue'), /already runs/, 'a new one does not');
   const laterVault = await old.run('vault3', 'red');
   t.strictSame(await failures([web, later, db]), [], 'old and new containers reach each other');
   t.strictSame(await failures([oldVault, laterVault, newVault]), [], 'also on an encrypted network');
   await old.docker('restart', '-t', '0', 'web');
   await fetches(t, db, 'http://web/', 'web');
   await fetches(t, newVault, `http://${old.host.ipv4}:8080/`, 'web');
-  await old.docker('rm', '-f', 'web', 'vault1', 'later', 'vault3');
+  await old.docker('rm', '-f', 'web', 'vault1', 'later', 'vault3', 'ruled', 'db1');
   const isClean = async (): Promise<boolean> => (await hosts.leftovers(OLD)).length === 0;
   await t.resolves(until('nothing is left', 10_000, isClean), "the release's containers can be removed");
 }

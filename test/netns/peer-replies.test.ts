@@ -55,7 +55,7 @@ for (const [mode, start] of withSoak(
       await Promise.all(daemons.map((daemon) => allKnown(daemon, 2)));
       const subnets = ['--subnet', '10.56.0.0/16', '--subnet', 'fd56::/64'];
       await daemons[0]!.json('networks', 'create', 'blue', '--vni', `${VNI}`, ...subnets);
-      const [local, remote] = [addNamespace(host, 'c1'), addNamespace(peer, 'c1')];
+      const [local, remote] = [addNamespace(host, 'c1'), addNamespace(peer, 'c2')];
       await new AttachClient(daemons[0]!.socket).attach(local);
       await until('the peer knows the network', WAIT_MS, async () => {
         return (await daemons[1]!.client('networks', 'inspect', 'blue')).status === 0;

@@ -9,6 +9,7 @@ import { netnsTest } from './guard.ts';
 import { callPlugin, cniCall, withEnv } from './plugin-script.ts';
 import type { PluginCall } from './plugin-script.ts';
 import { RECORDED } from './recorded-calls.ts';
+import { treatAsOlder } from './older-containers.ts';
 
 const ARGS = ['--podman-socket', 'none'];
 const SILENT_SUCCESS = { status: 0, output: undefined };
@@ -278,18 +279,26 @@ netnsTest('the plugins', ['curl', 'iptables'], async (t) => {
     // Until 0.10.0: the plugin of 0.8.0 adds this argument.
     const marker = 'ALLOW and ALLOW_OUT need a newer overlayd daemon';
     const CNI_ARGS = `${RECORDED.nomadAdd.env.CNI_ARGS};ALLOW=web:80,host;allow-out=;GROUPS=backend;${marker}`;
+    const refused = {
+      output: { msg: /has no policy mode/, details: /networks update blue --policy labels/ },
+    };
+    sub.match(await call(withEnv(cniCall('ADD', 'ruled', newNamespace()), { CNI_ARGS })), refused);
+    await daemons[0]!.json('networks', 'update', 'blue', '--policy', 'off');
     const { allow, allowOut, groups } = (await replay(withEnv(RECORDED.nomadAdd, { CNI_ARGS }))).attachment!;
     sub.strictSame([allow, allowOut, groups], ['web:80,host', '', 'backend,api.shop']);
     sub.strictSame(await call(RECORDED.nomadDel), SILENT_SUCCESS);
   });
 
   await t.test(
-    'CNI arguments without effect are reported, and those of other plugins are not',
+    'misspelt rules are refused, or reported for an older container, and arguments of other plugins are not',
     async (sub) => {
       const netns = newNamespace();
       const args = { cni: { allow: 'db', labels: [{ key: 'overlayd.service' }, { key: 'service' }] } };
       const CNI_ARGS = 'NAME=typo;ALLOWOUT=;DEVICE=a;SERVICE=shop;OVERLAYD_RETRY=1';
-      sub.match(await call(withEnv(cniCall('ADD', 'typo', netns, { args }), { CNI_ARGS })), { status: 0 });
+      const add = withEnv(cniCall('ADD', 'typo', netns, { args }), { CNI_ARGS });
+      sub.match(await call(add), { status: 1, output: { msg: /would be ignored: "ALLOWOUT", "allow"$/ } });
+      treatAsOlder(host, 'typo');
+      sub.match(await call(add), { status: 0 });
       const what = /arguments of container "typo" are ignored: "ALLOWOUT", "allow", "overlayd.service"$/;
       const found = (await api.ask(doctorApi.findings)).filter(({ check }) => check === 'labels');
       sub.match(found, [{ severity: 'error', what }]);

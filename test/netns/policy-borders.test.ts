@@ -16,6 +16,7 @@ import { callPlugin, cniCall, withEnv } from './plugin-script.ts';
 import { createPoliced, listen, startPolicyBed, targets, wrongVerdicts } from './policy-bed.ts';
 import type { Target } from './policy-bed.ts';
 import { WAIT_MS, apiOf } from './tokens.ts';
+import { treatAsOlder } from './older-containers.ts';
 
 /**
  * Addresses from the ranges for documentation, which the class `internet` contains. They exist only in the
@@ -233,18 +234,13 @@ netnsTest('policy at the borders of a network', ['iptables', 'socat', 'curl'], a
 
     await one.json('networks', 'create', 'plain', '--subnet', '10.86.0.0/16');
     const netns = (place: Container): string[] => ['--netns', `/run/netns/${place.namespace}`];
-    const { stdout } = await one.client(
-      'attach',
-      'plain',
-      ...netns(addNamespace(one.host, 'naive')),
-      '--name',
-      'naive',
-      '--allow',
-      'web',
-    );
-    sub.match(stdout, 'The rules are ignored until');
+    const naive = netns(addNamespace(one.host, 'naive'));
+    const attachNaive = () => one.client('attach', 'plain', ...naive, '--name', 'naive', '--allow', 'web');
+    sub.match(await attachNaive(), { status: 1, stderr: /network "plain" has no policy mode/ });
+    treatAsOlder(one.host, naive[1]!);
+    sub.match(await attachNaive(), { status: 0 }, 'a namespace that was attached before the upgrade');
     const ignored =
-      /the rules of container .?"naive.?" are ignored, because network .?"plain.?" has the policy mode off/;
+      /the rules of container .?"naive.?" are ignored, because network .?"plain.?" has no policy mode/;
     await reports(one, ignored);
     await until('the log has the error', WAIT_MS, () => ignored.test(one.process.log()));
     const both = await attach(one, 'front', '--name', 'both', '--allow', 'web');

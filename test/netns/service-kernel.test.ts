@@ -49,7 +49,7 @@ async function setUp(t: Test, options: DaemonOptions = { args: ON }) {
   const hosts = [testbed.addHost(), testbed.addHost()] as const;
   for (const host of hosts) daemons.push(await startHost(host, options));
   await Promise.all(daemons.map((daemon) => daemon.ready(1)));
-  await createNetwork(daemons[0]!, 'blue', 81);
+  await createNetwork(daemons[0]!, 'blue', 81, 'policy=off');
 
   const addBackend = async (index: number, name: string) => {
     const backend = await attach(daemons[index]!, name, 'blue', { service: 'web', allow: 'client' });

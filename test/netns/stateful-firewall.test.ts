@@ -24,7 +24,7 @@ netnsTest('an encrypted network that is created after the start works', ['iptabl
   await first.json('networks', 'create', 'blue', '--encrypted');
   const [one, two] = await Promise.all(
     daemons.map(async ({ host, socket }) => {
-      const container = addNamespace(host, 'web');
+      const container = addNamespace(host, `c${host.number}`);
       const attach = () => new AttachClient(socket).attach(container).catch(() => undefined);
       return { container, ip: ipOf(await until(`${host.name} knows the network`, WAIT_MS, attach)) };
     }),

@@ -13,7 +13,7 @@ import { RELEASES, samplePath } from './samples.ts';
 
 /** Their content is in the journal afterwards. */
 const CONVERTED = /^(endpoints(\/|$)|namespaces\.json$)/;
-const ADDED = ['configured-encryption.json', 'format', 'own-epoch'];
+const ADDED = ['configured-encryption.json', 'format', 'older-containers.json', 'own-epoch'];
 
 const namesIn = (directory: string): string[] =>
   readdirSync(directory, { recursive: true, encoding: 'utf8' });

@@ -113,6 +113,8 @@ async function createCluster(t: Test, hosts: Hosts): Promise<void> {
     await follow(t, hosts, heading);
   t.equal(await follow(t, hosts, 'Reach a NAS from the server'), HOME_IN_LAN, 'the NAS responds');
   await shell(hosts.home, 'overlayd networks update web --opt discovery --opt egress-via=internet@server');
+  // The application has rules as labels, which need a mode.
+  await shell(hosts.home, 'overlayd networks update web --policy audit');
 }
 
 async function startProjects(hosts: Hosts): Promise<void> {

@@ -4,10 +4,12 @@ import { join } from 'node:path';
 import { until } from '../../agent/demo/process.ts';
 import { connects, startAttachedHosts } from '../drills/attached-hosts.ts';
 import { runDrill } from '../drills/drill.ts';
+import { addNamespace } from '../netns/attached.ts';
 import { partition, stateOf, together } from '../netns/closed-hosts.ts';
 import { netnsTest } from '../netns/guard.ts';
 import { listen } from '../netns/policy-bed.ts';
 import { WAIT_MS } from '../netns/tokens.ts';
+import { treatAsOlder } from '../netns/older-containers.ts';
 
 netnsTest('network policy', ['sysctl', 'iptables'], async (t) => {
   const { testbed, a, b, outside } = await startAttachedHosts(t);
@@ -19,6 +21,10 @@ netnsTest('network policy', ['sysctl', 'iptables'], async (t) => {
     const client = await b.attach(network, `${network}-app`);
     return { server, client, reaches: (port: number) => connects(client.place, server.ip, port) };
   };
+
+  // Only containers from before an upgrade start with rules that have no effect.
+  const older = ['red-db', 'overlay-db'].map((name) => addNamespace(a.host, name));
+  treatAsOlder(a.host, ...older.map(({ namespace }) => `/run/netns/${namespace}`));
 
   await t.test('a container has rules on a network without a mode', async (t) => {
     await a.type('overlayd networks create red');

@@ -19,7 +19,7 @@ netnsTest(
   async (t) => {
     const add = membersFor(t);
     const admin = await add().start('--init');
-    await admin.type('overlayd networks create jobs --opt mesh --opt encrypted=false');
+    await admin.type('overlayd networks create jobs --opt mesh --opt encrypted=false --policy off');
     const invitation = await admin.type('overlayd invite --reusable --ephemeral --networks jobs');
     const worker = await add().start('--join', tokenIn(invitation));
     await together([admin.daemon, worker.daemon]);

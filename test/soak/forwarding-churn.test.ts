@@ -26,13 +26,17 @@ netnsTest('the audit corrects nothing under churn on overloaded hosts', ['ping',
     await until('the host knows the network', 30_000, async () =>
       (await daemon.client('networks')).stdout.includes('blue'),
     );
-    residents.push(ipOf(await new AttachClient(daemon.socket).attach(addNamespace(daemon.host, 'stay'))));
+    residents.push(
+      ipOf(
+        await new AttachClient(daemon.socket).attach(addNamespace(daemon.host, `stay${daemon.host.number}`)),
+      ),
+    );
     slowDownPacketThreads(daemon);
   }
   const used: string[] = [];
   const endMs = performance.now() + CHURN_MS;
   const churn = async ({ host, socket }: Daemon, slot: number): Promise<void> => {
-    const [client, container] = [new AttachClient(socket), addNamespace(host, `c${slot}`)];
+    const [client, container] = [new AttachClient(socket), addNamespace(host, `c${host.number}x${slot}`)];
     while (performance.now() < endMs) {
       const attachment = await client.attach(container);
       used.push(ipOf(attachment));

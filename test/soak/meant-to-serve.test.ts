@@ -13,6 +13,7 @@ import type { Engine } from '../docker/engine.ts';
 const WAIT_MS = 30_000;
 const REQUESTS = 30;
 const PORTS = ['-p', '8080:80'];
+const REPLICA = [...PORTS, '--label', 'overlayd.service=web'];
 const NEVER_HEALTHY = ['--health-cmd', 'exit 1', '--health-start-period', '1h'];
 const INSPECTION = /\/containers\/\w+\/json/;
 const NETWORK = /\/networks\/\w+/;
@@ -96,7 +97,7 @@ dockerTest('a container gets no connections while Docker is slow to show its hea
   for (const { host } of hosts.engines) await host.exec(['sysctl', '-qw', 'net.ipv4.ip_forward=1']);
   await hosts.createNetwork('blue', ['--subnet', '10.55.0.0/16'], ['--opt', 'mesh']);
   await b.run('client', 'blue');
-  await a.run('web', 'blue', { says: 'old', args: [...PORTS, '--label', 'overlayd.service=web'] });
+  await a.run('web', 'blue', { says: 'old', args: REPLICA });
   await hasBackends(hosts, 'web', /^running$/);
   t.match(await hosts.daemon(0).client('services', 'publish', 'web', '8081:80'), { status: 0 });
   const all = async (): Promise<string[]> => [
@@ -108,7 +109,7 @@ dockerTest('a container gets no connections while Docker is slow to show its hea
   await until('all ports are open', WAIT_MS, async () => (await all()).every((each) => each === 'old'));
 
   api.hold(NETWORK);
-  await b.run('web', 'blue', { says: 'new', args: [...PORTS, ...NEVER_HEALTHY] });
+  await b.run('web', 'blue', { says: 'new', args: [...REPLICA, ...NEVER_HEALTHY] });
   t.strictSame(await all(), onlyOld, 'before Docker has listed the container');
   api.hold(INSPECTION);
   await hasBackends(hosts, 'web', /^running \w+$/);
@@ -118,7 +119,7 @@ dockerTest('a container gets no connections while Docker is slow to show its hea
   t.strictSame(await all(), onlyOld, 'while its health check has not passed');
 
   await b.docker('rm', '-f', 'web');
-  await b.run('web', 'blue', { says: 'new', args: PORTS });
+  await b.run('web', 'blue', { says: 'new', args: REPLICA });
   await hasBackends(hosts, 'web', /^running running$/);
   t.strictSame(await all(), Array<string>(5).fill('new old'), 'a container without a health check serves');
 });

@@ -43,7 +43,7 @@ function service(port: number | undefined, ...peers: readonly string[]): object 
 
 const APPLICATION = {
   services: {
-    web: { ...service(80, 'api:3000'), ports: ['8080:80'] },
+    web: { ...service(80, 'api:3000'), ports: ['8080:80'], labels: ['overlayd.service=web'] },
     api: service(3000, 'db:5432', 'cache:6379'),
     db: service(5432),
     cache: service(6379),

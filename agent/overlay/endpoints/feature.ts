@@ -30,7 +30,7 @@ export interface Runtime {
    * False if the path no longer leads to the container's namespace. A runtime that may use a path twice needs
    * this. Never rejects.
    */
-  readonly hasNamespace?: (loss: Loss) => Promise<boolean>;
+  readonly hasNamespace?: (loss: Pick<Loss, 'netns' | 'netnsIdentity'>) => Promise<boolean>;
 }
 
 export interface ClaimedAddress {

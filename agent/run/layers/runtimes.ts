@@ -18,6 +18,7 @@ import { PluginsFeature } from '../../runtimes/plugins/feature.ts';
 import { BridgeNames } from '../../runtimes/podman/bridge-names.ts';
 import { HealthWatcher } from '../../runtimes/podman/health-watcher.ts';
 import { podmanOptionFindings } from '../../runtimes/podman/network-options.ts';
+import { StartChecks } from '../../runtimes/starts/start-checks.ts';
 import { systemRng } from '../../platform/base/entropy.ts';
 import type { Status } from '../../inspect/status/schemas.ts';
 import type { DatapathLayer } from './datapath.ts';
@@ -86,6 +87,29 @@ export async function openRuntimes(
     checkUse: (name) => local.role.checkUse(name),
   });
 
+  const attachedBy = (id: string): string | undefined => attachmentsRuntime.records.get(id)?.runtime;
+  const startChecks = features.add(
+    new StartChecks({
+      self: config.nodeName,
+      stateDir: config.stateDir,
+      swim: below.swim,
+      gossip: below.gossip,
+      view: below.forwarding.reconciler.view,
+      networks: local,
+      hostsOn: (id) => {
+        const network = definitions.resolve(id);
+        return network === undefined ? [] : definitions.uses.of(network).map(({ host }) => host);
+      },
+      isConfigured: (id) => (definitions.resolve(id)?.definers.length ?? 0) > 0,
+      endpoints,
+      runtimeOf: ({ id, runtime }) => attachedBy(id) ?? runtime,
+      isPresent: async ({ runtime, netns = '', netnsIdentity }) =>
+        runtime !== attachmentsRuntime.name ||
+        (await attachmentsRuntime.hasNamespace?.({ netns, netnsIdentity })) !== false,
+      log,
+    }),
+  );
+
   const docker = features.add(
     await openDocker({
       runtime: dockerRuntime,
@@ -105,12 +129,20 @@ export async function openRuntimes(
       conntrack: gateway.conntrack,
       isolation,
       services,
+      startChecks,
       log,
     }),
   );
 
   const attachments = features.add(
-    new AttachmentsFeature({ runtime: attachmentsRuntime, endpoints, addresses, networks: local, log }),
+    new AttachmentsFeature({
+      runtime: attachmentsRuntime,
+      endpoints,
+      addresses,
+      networks: local,
+      startChecks,
+      log,
+    }),
   );
   const bridgeNames = features.add(new BridgeNames({ ...attachmentsRuntime, log }));
   below.names.runtimeNames.set((endpoint) => bridgeNames.namesOf(endpoint));
@@ -143,7 +175,7 @@ export async function openRuntimes(
     ...below,
     docker,
     stoppedSources: [docker.stopped, ({ name }) => podman.stopped(name)],
-    attachedBy: (id) => attachmentsRuntime.records.get(id)?.runtime,
+    attachedBy,
     namespaces: attachmentsRuntime.namespaces,
   };
   return openKubernetes?.(opened, { attachments, plugins }) ?? opened;

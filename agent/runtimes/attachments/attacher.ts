@@ -24,6 +24,7 @@ import { optionOf } from '../../overlay/networks/options.ts';
 import { canBeMeshPort } from '../../overlay/ports/mesh-ports.ts';
 import { wantedText } from '../../overlay/ports/wanted-text.ts';
 import { bringLoopbackUp, checkNameIsFree, configureInterface } from './container-interface.ts';
+import type { CallerFacts } from './interface.ts';
 import { isUnusable, namespaceIdentity } from './namespaces.ts';
 import type { AttachmentRecord } from './records.ts';
 import { defaultName } from './request.ts';
@@ -46,6 +47,7 @@ interface Plan {
   readonly request: AttachRequest;
   readonly network: NetworkDefinition;
   readonly policy: EndpointPolicy;
+  readonly upstream: CallerFacts['upstream'];
 }
 
 export class Attacher {
@@ -62,13 +64,12 @@ export class Attacher {
     id: string,
     request: AttachRequest,
     network: NetworkDefinition,
-    isExclusive: boolean,
-    ready: EndpointPolicy | undefined,
+    { isExclusive = false, policy: ready, upstream }: CallerFacts,
   ): Promise<AttachmentRecord> {
     const { runtime, endpoints, log } = this.#options;
     const { name = defaultName(request.container), service, allow, allowOut, groups } = request;
     const policy = withNames(ready ?? { allow, allowOut, groups }, { name, service });
-    const plan = { id, request, network, name, policy };
+    const plan = { id, request, network, name, policy, upstream };
     return runtime.namespaces.with(request.netns, async (interfaces) => {
       checkNameIsFree(interfaces, request, isExclusive ? undefined : endpoints.get(id));
       await this.remove(id);
@@ -141,6 +142,7 @@ export class Attacher {
       addresses: cidrs.map((cidr) => ({ cidr, gateway: config.gateways[ipFamily(addressOf(cidr))] })),
       routes: [...config.routes],
       dns: { servers: [...config.dnsServers] },
+      ...(plan.upstream?.length && { upstream: [...plan.upstream] }),
       ports,
       ...(request.ignored && { ignored: request.ignored }),
     };

@@ -130,9 +130,6 @@ function linesOf(attachment: Attachment, requested: readonly AttachmentPort[]): 
       return `host port ${at}/${protocol} is forwarded to port ${port}`;
     }),
     ...(ports.length < requested.length ? ['Some ports are not published; see "overlayd doctor".'] : []),
-    ...(attachment.policyMode === 'off'
-      ? [`The rules are ignored until you run "overlayd networks update ${network} --policy labels".`]
-      : []),
     dns.servers.length > 0
       ? `To resolve the names of containers, use the DNS server ${dns.servers.join(' or ')}.`
       : 'The namespace has no DNS server, because this host is not the gateway of the network.',

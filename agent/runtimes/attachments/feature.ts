@@ -1,5 +1,5 @@
 /** Implements `Attachments` on the endpoint store, and serves the attach API. */
-import type { EndpointPolicy } from '../../../proto/policy/declared.ts';
+import { hasRules } from '../../../proto/policy/declared.ts';
 import type { Route } from '../../platform/api/route.ts';
 import { everySeconds } from '../../platform/base/beat.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
@@ -11,18 +11,20 @@ import type { Feature } from '../../platform/feature/feature.ts';
 import type { AddressPools } from '../../overlay/ipam/address-pools.ts';
 import { whyNoPodAddress } from '../../overlay/ipam/pod-cidrs.ts';
 import { gatewayOf, hostGatewayOf, subnetOf } from '../../overlay/networks/host-gateway.ts';
-import type { NetworkSpec } from '../../overlay/networks/interface.ts';
+import type { NetworkDefinition, NetworkSpec } from '../../overlay/networks/interface.ts';
 import type { LocalNetworks } from '../../overlay/networks/local/local-networks.ts';
 import { guardOf, optionOf } from '../../overlay/networks/options.ts';
-import { ignoredKeysFinding } from '../../overlay/endpoints/label-keys.ts';
+import { ignoredKeysFinding, severityOf } from '../../overlay/endpoints/label-keys.ts';
 import { omittedAliases } from '../../overlay/endpoints/omitted-aliases.ts';
+import { ignoredKeys } from '../starts/refusals.ts';
+import type { Start, StartChecks } from '../starts/start-checks.ts';
 import { attachmentRoutes } from './api.ts';
 import { Attacher } from './attacher.ts';
 import type { AttacherOptions } from './attacher.ts';
 import { checkInterface } from './container-interface.ts';
-import type { AttachmentKey, Attachments, Expectation, NetworkAddressing } from './interface.ts';
+import type { AttachmentKey, Attachments, CallerFacts, Expectation, NetworkAddressing } from './interface.ts';
 import type { AttachmentRecord } from './records.ts';
-import { attachmentId, validDescription, validRequest } from './request.ts';
+import { attachmentId, defaultName, validDescription, validRequest } from './request.ts';
 import { withNames, workloadOf } from './runtime.ts';
 import type { AttachRequest, Attachment, Description } from './schemas.ts';
 import { Sweeper } from './sweeper.ts';
@@ -30,9 +32,12 @@ import { Sweeper } from './sweeper.ts';
 export interface AttachmentsOptions extends AttacherOptions {
   readonly addresses: AttacherOptions['addresses'] & Pick<AddressPools, 'findingsOf' | 'ranges' | 'pools'>;
   readonly networks: Pick<LocalNetworks, 'find' | 'forContainer' | 'isGone' | 'create' | 'role'>;
+  readonly startChecks: Pick<StartChecks, 'admit'>;
 }
 
 const SWEEP_SECONDS = 1;
+const ARGUMENTS_FIX =
+  'Recreate the container with the keys ALLOW, ALLOW_OUT, GROUPS, SERVICE or ALIASES in CNI_ARGS, or with PREFER=same-host.';
 
 export class AttachmentsFeature implements Attachments, Feature {
   readonly routes: readonly Route[] = attachmentRoutes(this);
@@ -54,14 +59,20 @@ export class AttachmentsFeature implements Attachments, Feature {
     return this.#sweeper.sweep();
   }
 
-  async add(given: AttachRequest, isExclusive = false, policy?: EndpointPolicy): Promise<Attachment> {
+  async add(given: AttachRequest, facts: CallerFacts = {}): Promise<Attachment> {
     const request = validRequest(given);
     const network = this.#options.networks.forContainer(request.network);
     const id = this.#idOf(request);
     const record = await this.#queue.run(id, async () => {
       // A container that has just ended may have had the address or the ports that this one asks for.
       await this.#sweeper.sweep();
-      return this.#attacher.add(id, request, network, isExclusive, policy);
+      const start = {
+        ...facts,
+        ...startOf(id, request, network),
+        ruledNetworks: facts.policy === undefined && hasRules(request) ? [network] : [],
+        ignored: facts.ignored ?? ignoredProtections(request),
+      };
+      return this.#options.startChecks.admit(start, () => this.#attacher.add(id, request, network, facts));
     });
     const ip = record.addresses.map(({ cidr }) => cidr).join(',');
     this.#options.log.info({ container: record.name, network: network.name, ip }, 'attached a namespace');
@@ -78,8 +89,18 @@ export class AttachmentsFeature implements Attachments, Feature {
     return this.#options.runtime.records.list().map((record) => this.#viewOf(record));
   }
 
-  describe(id: string, description: Description): Promise<Attachment> {
-    return this.#describe(id, description, (record) => this.#options.runtime.records.put(record));
+  async describe(id: string, description: Description): Promise<Attachment> {
+    const { runtime, networks, startChecks } = this.#options;
+    const change = (): Promise<Attachment> =>
+      this.#describe(id, description, (record) => runtime.records.put(record));
+
+    const before = runtime.records.get(id);
+    const network = before && networks.find(before.network);
+    if (!before || !network || description.name === undefined || description.name === before.name)
+      return change();
+
+    const { name, service = before.service } = validDescription(description);
+    return startChecks.admit(startOf(id, { ...before, name, service }, network), change);
   }
 
   report(id: string, description: Description): Promise<Attachment> {
@@ -226,14 +247,39 @@ export class AttachmentsFeature implements Attachments, Feature {
     const { endpoints, networks } = this.#options;
     const { published = [], policy } = endpoints.get(record.id) ?? {};
     const { allow, allowOut, groups } = policy ?? {};
-    const hasRules = (allow ?? allowOut) !== undefined;
-    const policyMode = hasRules ? optionOf(networks.find(record.network) ?? {}, 'policy') : undefined;
+    const policyMode = hasRules(policy) ? optionOf(networks.find(record.network) ?? {}, 'policy') : undefined;
     return { ...record, ports: [...published], allow, allowOut, groups, policyMode };
   }
 }
 
+function startOf(
+  endpoint: string,
+  {
+    runtime,
+    container,
+    netns,
+    name,
+    service,
+  }: Pick<AttachRequest, 'runtime' | 'container' | 'netns' | 'name' | 'service'>,
+  network: NetworkDefinition,
+): Start {
+  return {
+    endpoint,
+    network,
+    runtime,
+    container,
+    netns,
+    name: name ?? defaultName(container),
+    isReplica: service !== undefined,
+  };
+}
+
+/** Other arguments are no reason to refuse a container, because they may be meant for another plugin. */
+function ignoredProtections({ ignored = [] }: AttachRequest): OverlaydError | undefined {
+  const keys = ignored.filter((key) => severityOf([key]) === 'error');
+  return ignoredKeys(keys, 'these CNI arguments would be ignored', ARGUMENTS_FIX);
+}
+
 function ignoredArguments({ name, ignored = [] }: AttachmentRecord): Finding[] {
-  const fix =
-    'Recreate the container with the keys ALLOW, ALLOW_OUT, GROUPS, SERVICE or ALIASES in CNI_ARGS, or with PREFER=same-host.';
-  return ignoredKeysFinding(ignored, `these CNI arguments of container "${name}" are ignored`, fix);
+  return ignoredKeysFinding(ignored, `these CNI arguments of container "${name}" are ignored`, ARGUMENTS_FIX);
 }

@@ -7,6 +7,7 @@
  */
 import type { EndpointPolicy } from '../../../proto/policy/declared.ts';
 import type { NetworkSpec } from '../../overlay/networks/interface.ts';
+import type { Start } from '../starts/start-checks.ts';
 import type { Attachment, AttachRequest, Description } from './schemas.ts';
 
 /** Identifies an attachment. These are the only values that every runtime repeats when it removes one. */
@@ -30,14 +31,23 @@ export interface Expectation {
   readonly gateways: readonly string[];
 }
 
+/** What an adapter knows about a container beyond its request. */
+export interface CallerFacts extends Pick<Start, 'createdMs' | 'isOrchestrated' | 'ignored'> {
+  /** An attachment with the same key is replaced only if its interface is no longer in the namespace. */
+  readonly isExclusive?: boolean | undefined;
+  /** Replaces the rules of the request. */
+  readonly policy?: EndpointPolicy | undefined;
+  /** The DNS servers that get the container's queries for outside names, instead of the host's. */
+  readonly upstream?: readonly string[] | undefined;
+}
+
 export interface Attachments {
   /**
    * Allocates addresses, configures the interface in the namespace, publishes the ports and announces the
    * names. Either all of this happens or nothing. The request is validated here. An attachment with the same
-   * key is replaced, but with `isExclusive` only if its interface is no longer in the requested namespace.
-   * `policy` replaces the rules of the request.
+   * key is replaced.
    */
-  add(request: AttachRequest, isExclusive?: boolean, policy?: EndpointPolicy): Promise<Attachment>;
+  add(request: AttachRequest, facts?: CallerFacts): Promise<Attachment>;
   /** Undefined if there is no such attachment. */
   find(key: AttachmentKey): Attachment | undefined;
   list(): Attachment[];

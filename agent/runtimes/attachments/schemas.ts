@@ -91,6 +91,7 @@ export const attachmentSchema = z.object({
   ),
   routes: z.array(z.string()).describe('On-link routes to the virtual IPs of services'),
   dns: z.object({ servers: z.array(z.string()).describe('Empty if the network has no DNS server') }),
+  upstream: z.array(z.string()).optional().describe("The DNS servers for outside names, if not the host's"),
   ports: z.array(portSchema).describe('The published ports'),
   ...policyShape,
   ignored: ignoredSchema,

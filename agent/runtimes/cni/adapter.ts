@@ -5,10 +5,12 @@
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { Hook } from '../../platform/base/hook.ts';
 import { didYouMean } from '../../platform/config/nearest.ts';
+import type { Networks } from '../../overlay/networks/interface.ts';
 import type { AttachmentKey, Attachments } from '../attachments/interface.ts';
 import { isUnusable } from '../attachments/namespaces.ts';
 import { checkInput, parseInput } from '../attachments/plugin-call.ts';
 import type { PluginAdapter } from '../attachments/plugin-call.ts';
+import { completedForPodman } from '../podman/caller-facts.ts';
 import { PODMAN } from '../podman/health-watcher.ts';
 import type { HealthWatcher } from '../podman/health-watcher.ts';
 import { cniCodeOf, cniError } from './errors.ts';
@@ -23,7 +25,7 @@ import {
 } from './messages.ts';
 import type { CniConfig } from './messages.ts';
 import type { Pods } from './pods.ts';
-import { CNI, attachRequestOf, isRetry, podOf } from './request.ts';
+import { CNI, attachRequestOf, isOrchestrated, isRetry, podOf } from './request.ts';
 import { expectationOf, resultOf } from './result.ts';
 
 /** Each command, with the first version of the specification that has it. */
@@ -50,6 +52,7 @@ const INTERFACE_NAME = /^(?!\.\.?$)[^/:\s]{1,15}$/;
 export interface CniDeps {
   readonly attachments: Omit<Attachments, 'list' | 'describe' | 'ensureNetwork'>;
   readonly podman: Pick<HealthWatcher, 'initialHealth'>;
+  readonly networks: Pick<Networks, 'find'>;
 }
 
 export class CniAdapter implements PluginAdapter {
@@ -101,9 +104,12 @@ export class CniAdapter implements PluginAdapter {
   }
 
   async #add(key: AttachmentKey, netns: string, args: string, config: CniConfig): Promise<object> {
-    const { attachments, podman } = this.#deps;
-    const request = attachRequestOf(key, netns, args, config);
-    if (request.runtime === PODMAN) request.health = podman.initialHealth();
+    const { attachments, podman, networks } = this.#deps;
+    const given = attachRequestOf(key, netns, args, config);
+    const [request, facts] =
+      given.runtime === PODMAN
+        ? await completedForPodman({ ...given, health: podman.initialHealth() }, networks)
+        : [given, { isOrchestrated: isOrchestrated(args) }];
 
     const pods = this.pods.value?.network === key.network ? this.pods.value : undefined;
     const pod = pods && podOf(args);
@@ -111,7 +117,8 @@ export class CniAdapter implements PluginAdapter {
     const { name = request.name, policy } = described ?? {};
 
     // The specification requires an error if the interface exists, even if an earlier ADD has created it.
-    const attachment = await attachments.add({ ...request, name }, !isRetry(args), policy);
+    const isExclusive = !isRetry(args);
+    const attachment = await attachments.add({ ...request, name }, { ...facts, isExclusive, policy });
     // The pod's containers start after this call, and should find a working network.
     if (pod) await pods.whenPoliced(attachment.id);
 

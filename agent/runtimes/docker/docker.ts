@@ -21,6 +21,7 @@ import { EventStream } from '../engine-api/events.ts';
 import type { DockerNetwork } from '../engine-api/schemas.ts';
 import { stoppedOn } from '../engine-api/stopped.ts';
 import type { StoppedSource } from '../engine-api/stopped.ts';
+import type { StartChecks } from '../starts/start-checks.ts';
 import { checkAvailability } from './availability.ts';
 import type { DriverDeps } from './driver/deps.ts';
 import { DockerEndpoints } from './driver/docker-endpoints.ts';
@@ -61,6 +62,7 @@ export interface DockerOptions extends Pick<
   readonly isMirroring: () => boolean;
   /** The origin of the network with this ID, if this host has created it. */
   readonly ownOrigin?: (id: string) => NetworkOrigin | undefined;
+  readonly startChecks?: Pick<StartChecks, 'admit'>;
   readonly services?: Pick<ServicesFeature, 'setVips'>;
   readonly isolation?: Pick<IsolationFeature, 'setContainerBridges'>;
   readonly retryMs?: number;
@@ -181,7 +183,7 @@ async function openDriver(
   plugin: Plugin,
   watcher: DockerWatcher | undefined,
 ): Promise<Driver | undefined> {
-  const { scope, log } = options;
+  const { scope, startChecks: checks, log } = options;
   const { api, store } = options.runtime;
   // Docker names the driver after the socket's file.
   const name = basename(plugin.path, '.sock');
@@ -190,6 +192,9 @@ async function openDriver(
     ...options,
     store,
     docker: api,
+    starts: checks &&
+      api &&
+      watcher && { checks, named: api.named.bind(api), labelsOf: watcher.labelsOf.bind(watcher) },
     isDockerUp,
     driverName: name,
     rng: systemRng(),

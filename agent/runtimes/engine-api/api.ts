@@ -156,6 +156,12 @@ export class DockerApi {
     return this.#get(`/containers/json?all=1${filters}`, z.array(labelledSchema), signal);
   }
 
+  /** Like `labelled`, for the containers of this name. A dot in it matches any character. */
+  named(name: string, signal?: AbortSignal): Promise<LabelledContainer[]> {
+    const filters = encodeURIComponent(JSON.stringify({ name: [`^/?${name}$`] }));
+    return this.#get(`/containers/json?all=1&filters=${filters}`, z.array(labelledSchema), signal);
+  }
+
   /** Whether a container holds the namespaces of a pod. Only Podman has this route. */
   async isInfra(id: string): Promise<boolean> {
     const path = `/v4.0.0/libpod/containers/${encodeURIComponent(id)}/json`;

@@ -193,6 +193,8 @@ export const labelledSchema = z.object({
   Id: z.string().min(1),
   Names: z.array(z.string()).nullish(),
   State: z.string().nullish(),
+  /** In seconds since 1970. Some versions of Podman print a text. */
+  Created: z.unknown().optional(),
   HostConfig: z.object({ NetworkMode: text }).nullish(),
   NetworkSettings: z
     .object({ Networks: z.record(z.string(), z.object({ NetworkID: text })).nullish() })

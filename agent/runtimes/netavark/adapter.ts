@@ -8,6 +8,7 @@ import { checkInput, parseInput } from '../attachments/plugin-call.ts';
 import type { PluginAdapter } from '../attachments/plugin-call.ts';
 import { PORTS_MAX } from '../attachments/schemas.ts';
 import type { AttachmentPort } from '../attachments/schemas.ts';
+import { completedForPodman } from '../podman/caller-facts.ts';
 import { PODMAN } from '../podman/health-watcher.ts';
 import type { HealthWatcher } from '../podman/health-watcher.ts';
 import { checkProtection, createNetwork } from './create.ts';
@@ -68,7 +69,7 @@ export class NetavarkAdapter implements PluginAdapter {
       ports: setup.network.internal === true ? [] : portsOf(setup.port_mappings ?? []),
     };
     checkProtection(setup.network, request.network, this.#deps.networks);
-    const attachment = await attachments.add(request);
+    const attachment = await attachments.add(...(await completedForPodman(request, this.#deps.networks)));
     const subnets = attachment.addresses.map(({ cidr, gateway }) => ({ ipnet: cidr, gateway }));
     return {
       dns_search_domains: [],

@@ -71,7 +71,7 @@ export class BridgeNames implements Feature {
     const record = this.#options.records.get(endpoint);
     if (record?.runtime !== PODMAN) return undefined;
     const networks = this.#bridges.of(record.container, monotonicMs(), record.name);
-    const own = networks[0]?.entries.get(record.container)?.upstream ?? [];
+    const own = networks[0]?.entries.get(record.container)?.upstream ?? record.upstream ?? [];
     const upstream = own.length > 0 ? own : networks.flatMap((bridge) => bridge.upstream);
     return { networks, upstream, domain: DOMAIN };
   }

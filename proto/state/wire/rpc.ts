@@ -90,6 +90,15 @@ export const ENDPOINT_COUNT: Procedure = {
   response: { kind: 37, maxBytes: 1_200 },
 };
 
+/**
+ * Asks whether a container of a host has a name on a network (agent/runtimes/starts/name-holders.ts). Each
+ * message fits in one UDP packet.
+ */
+export const NAME_HOLDER: Procedure = {
+  request: { kind: 38, maxBytes: 1_200 },
+  response: { kind: 39, maxBytes: 1_200 },
+};
+
 export function isRpcMessage({ request, response }: Procedure, bytes: Uint8Array): boolean {
   const isKind = bytes[2] === request.kind || bytes[2] === response.kind;
   return bytes[0] === STATE_MAGIC && bytes[1] === STATE_VERSION && isKind;

@@ -17,10 +17,6 @@ export const DIFFERENCES = {
     what: 'Unhealthy and paused containers get no new connections to a shared name.',
     reason: 'Their clients would fail or wait although other containers can answer.',
   },
-  sameName: {
-    what: 'Containers on different hosts can have the same container name, and then share it.',
-    reason: 'Docker checks names on one host only, and Compose gives replicas the same names on each host.',
-  },
   reverseName: {
     what: 'If several containers have the same container name, a reverse lookup of the address of one returns [its short ID](names.md#a-name-as-an-identity).',
     reason: 'Software that names or checks its peers by reverse lookups needs a name for each container.',

@@ -113,7 +113,6 @@ const oneContainer = scenario(
         site.near.tryDocker('run', '-d', '--name=shop', `--network=${green.name}`, IMAGE, 'sleep', '600'),
       observe: ({ client }, site) => site.lookUp(client, 'shop'),
       expected: 'new shop',
-      differs: { by: DIFFERENCES.sameName, overlayd: 'new shop', twoHosts: 'virtual IP' },
     },
     {
       name: 'stop',

@@ -22,7 +22,10 @@ async function runReplica(
 ): Promise<DockerContainer> {
   const engine = isFar ? site.far : site.near;
   const name = isFar && engine === site.near ? 'ring-2' : 'ring-1';
-  await engine.run(name, network.name, { says: label, args: ['--network-alias=ring', ...args] });
+  await engine.run(name, network.name, {
+    says: label,
+    args: ['--network-alias=ring', '--label=overlayd.service=ring', ...args],
+  });
   return site.inspect({ engine, name }, network, label);
 }
 

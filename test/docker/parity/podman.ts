@@ -24,10 +24,6 @@ const OWN = {
     what: 'After `podman rename`, the new name resolves, and the old one does not.',
     reason: "overlayd follows Podman's API.",
   },
-  sameName: {
-    what: 'Containers on different hosts can have the same container name, and then share it.',
-    reason: 'Podman checks names on one host only.',
-  },
   daemonDown: {
     what: 'While overlayd is stopped, only established connections pass, for a short time, and DNS queries get no response.',
     reason: DIFFERENCES.daemonDown.reason,
@@ -122,9 +118,9 @@ export const CHANGES: Readonly<Record<string, string | Results>> = {
     'new shop',
   ),
   'one container/create: a second container has the same name': differs(
-    OWN.sameName,
+    OWN.rename,
     'new shop shop@green',
-    'virtual IP',
+    'new shop',
   ),
 
   'backends/health_status: healthy': differs(DIFFERENCES.virtualIp, ONE_REPLICA, 'web1 web2'),

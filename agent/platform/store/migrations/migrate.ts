@@ -17,6 +17,7 @@ import { removeEndpointCopies } from './endpoint-copies.ts';
 import { moveMachines } from './machines.ts';
 import { MigratedFiles } from './migrated-files.ts';
 import type { MigrationLog } from './migrated-files.ts';
+import { recordOlderContainers } from './older-containers.ts';
 import { removePodmanWarnings } from './podman-warnings.ts';
 import { endRangeLeases } from './range-leases.ts';
 import { keepUnencryptedDefault } from './unencrypted-default.ts';
@@ -36,6 +37,7 @@ const MIGRATIONS: readonly Migration[] = [
   { format: 2, run: endRangeLeases },
   { format: 2, run: removePodmanWarnings },
   { format: 2, run: keepUnencryptedDefault },
+  { format: 2, run: recordOlderContainers },
 ];
 
 /** Call it with the directory's lock, before any other file is used. Throws OverlaydError. */

@@ -44,8 +44,7 @@ export class AskingContainers {
   async find(overlay: string, family: 4 | 6): Promise<Askers> {
     const { docker, addresses, now } = this.#deps;
     const startMs = now();
-    // In both directions, because a clock may be set back.
-    if (docker === undefined || Math.abs(startMs - this.#silentAtMs) < SILENT_MS) return 'any';
+    if (docker === undefined || this.#isSilent()) return 'any';
     let found: readonly Existing[];
     try {
       found = await this.keepFixed(overlay, family, this.#listMs());
@@ -75,6 +74,27 @@ export class AskingContainers {
     this.#isReceived = found !== undefined;
     if (found === undefined || found.length > ASKED_MAX) return true;
     return (await starting(docker, found, patienceAfter(now() - startMs))).length > 0;
+  }
+
+  /** The result of requests that Docker answers during a start, or undefined if they fail or take too long. */
+  async unlessSilent<T>(requests: (signal: AbortSignal) => Promise<T>): Promise<T | undefined> {
+    const { isDockerUp, now, log } = this.#deps;
+    if (this.#isSilent() && !isDockerUp()) return undefined;
+    try {
+      const result = await within(this.#listMs(), requests);
+      this.#isReceived = true;
+      return result;
+    } catch (err) {
+      log.debug({ err }, 'Docker has not described a starting container');
+      this.#isReceived = false;
+      this.#silentAtMs = now();
+      return undefined;
+    }
+  }
+
+  /** In both directions, because a clock may be set back. */
+  #isSilent(): boolean {
+    return Math.abs(this.#deps.now() - this.#silentAtMs) < SILENT_MS;
   }
 
   #listMs(): number {

@@ -7,6 +7,9 @@ import type { Endpoints } from '../../../overlay/endpoints/endpoints.ts';
 import type { Networks } from '../../../overlay/networks/interface.ts';
 import type { OwnRole } from '../../../overlay/networks/own-role.ts';
 import type { DockerApi } from '../../engine-api/api.ts';
+import type { LabelledContainer } from '../../engine-api/schemas.ts';
+import type { StartChecks } from '../../starts/start-checks.ts';
+import type { SortedLabels } from '../watcher/labels.ts';
 import type { DriverStore } from './driver-store.ts';
 
 /** Address management of a network; each address has one owning host. Throws OverlaydError. */
@@ -38,6 +41,14 @@ export interface DriverDeps {
   readonly addresses: DriverAddresses;
   /** Undefined if Docker's API is not available. */
   readonly docker: Pick<DockerApi, 'network' | 'networks' | 'existing' | 'container'> | undefined;
+  /** Checks the containers that join a network. Undefined if Docker's API is not available. */
+  readonly starts?:
+    | {
+        readonly checks: Pick<StartChecks, 'admit'>;
+        readonly named: DockerApi['named'];
+        readonly labelsOf: (container: LabelledContainer) => Promise<SortedLabels>;
+      }
+    | undefined;
   /** Docker has started, and sends its events. */
   readonly isDockerUp: () => boolean;
   /** Deletes the connection tracking entries of addresses before they are released. */

@@ -24,6 +24,7 @@ import { DOCKER_DNS, RUNTIME } from '../runtime.ts';
 import type { NetworkRecord } from './driver-store.ts';
 import type { DriverDeps } from './deps.ts';
 import { firstRoutes } from './first-routes.ts';
+import { JoiningContainers } from './joining-containers.ts';
 import { setUpLikeDocker } from './new-interface.ts';
 import { PortRequests } from './port-requests.ts';
 import type { Resolver } from './resolver.ts';
@@ -43,6 +44,7 @@ export class DockerEndpoints {
   readonly #deps: DriverDeps;
   readonly #resolver: Resolver;
   readonly #ports: PortRequests;
+  readonly #joining: JoiningContainers;
   /** Serializes CreateEndpoint and DeleteEndpoint of an endpoint. */
   readonly #queue = new KeyedQueue();
   /** The Docker networks whose lost containers release addresses that later containers may have. */
@@ -52,6 +54,7 @@ export class DockerEndpoints {
     this.#deps = deps;
     this.#resolver = resolver;
     this.#ports = new PortRequests(deps);
+    this.#joining = new JoiningContainers(deps);
   }
 
   /** The driver's endpoints, or those on one Docker network. */
@@ -96,6 +99,7 @@ export class DockerEndpoints {
         ips,
         claimed: await this.#claimForeign(store.networks.get(request.NetworkID), definition, ips),
       });
+      this.#joining.setOptions(request.EndpointID, request.Options);
       return answer(mac);
     });
   }
@@ -106,12 +110,14 @@ export class DockerEndpoints {
     const { store, endpoints, networks } = this.#deps;
     const endpoint = endpoints.known(request.EndpointID);
     const network = store.networks.get(endpoint.runtimeNetwork ?? '');
-    const config = await endpoints.attach(endpoint.id, {
-      netns: request.SandboxKey,
-      networkName: network?.name,
-      dns: DOCKER_DNS,
-      gateways: gatewaysOn(network),
-    });
+    const config = await this.#joining.admit(endpoint, request.SandboxKey, () =>
+      endpoints.attach(endpoint.id, {
+        netns: request.SandboxKey,
+        networkName: network?.name,
+        dns: DOCKER_DNS,
+        gateways: gatewaysOn(network),
+      }),
+    );
     await this.#ports.join(endpoint.id, request.Options.ports);
 
     const { gateways, routes } = config;
@@ -157,6 +163,7 @@ export class DockerEndpoints {
   delete(request: EndpointKey): Promise<object> {
     return this.#queue.run(request.EndpointID, async () => {
       const { store, networks, endpoints } = this.#deps;
+      this.#joining.setOptions(request.EndpointID);
       await this.revoke(request);
       const endpoint = endpoints.get(request.EndpointID);
       if (endpoint !== undefined) await this.discard(endpoint);

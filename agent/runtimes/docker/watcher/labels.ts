@@ -15,7 +15,7 @@ import type { Finding } from '../../../platform/base/findings/finding.ts';
 import { nearest } from '../../../platform/config/nearest.ts';
 import type { LabelledContainer } from '../../engine-api/schemas.ts';
 import type { Details } from './container-file.ts';
-import { OPT_IN } from '../../../overlay/endpoints/label-keys.ts';
+import { CONTAINER_LABELS, OPT_IN, ourKeys } from '../../../overlay/endpoints/label-keys.ts';
 import { ONE_OFF_LABEL, labelProblems, labelledService } from '../../../overlay/endpoints/service-role.ts';
 
 export type Labels = Readonly<Record<string, string>>;
@@ -101,7 +101,7 @@ export function policyOfLabels({ labels, imageLabels, isImageGone = false }: Sor
  * A misspelt key closes the container, as a misspelt rule does. Otherwise the container would run without its
  * rules.
  */
-export function misspelling(key: string): string | undefined {
+function misspelling(key: string): string | undefined {
   if (POLICY_KEYS.includes(key) || !PREFIX.test(key) || key.length > KEY_MAX_CHARS) return undefined;
   const lists = POLICY_KEYS.map((each) => each.replace(PREFIX, ''));
   const list = key.replace(PREFIX, '').trim();
@@ -114,7 +114,13 @@ export interface IgnoredLabel {
   readonly fix: string;
 }
 
-export function ignoredLabels({ labels, imageLabels, isImageGone = false }: SortedLabels): IgnoredLabel[] {
+/** The container's own keys that overlayd does not know. A misspelt list is left to network policy. */
+export function unknownKeys(all: Labels, { imageLabels, isImageGone = false }: SortedLabels): string[] {
+  const own = ourKeys(all).filter((key) => isImageGone || !(key in imageLabels));
+  return own.filter((key) => !CONTAINER_LABELS.includes(key) && !misspelling(key));
+}
+
+export function invalidLabels(labels: Labels): IgnoredLabel[] {
   const invalid = labelProblems(labels).map((problem) => ({
     problem,
     fix: 'Recreate the container with a valid label.',
@@ -127,6 +133,11 @@ export function ignoredLabels({ labels, imageLabels, isImageGone = false }: Sort
       fix: `Recreate the container with the label "${OPT_IN}=${TRUST}", or without the label.`,
     });
   }
+  return invalid;
+}
+
+export function ignoredLabels({ labels, imageLabels, isImageGone = false }: SortedLabels): IgnoredLabel[] {
+  const invalid = invalidLabels(labels);
   const inherited = Object.entries(imageLabels)
     .filter(([key]) => key !== POLICY_LABELS.allowOut && key !== COMPOSE_SERVICE)
     .map(([key, value]) => `${key}=${JSON.stringify(value)}`);

@@ -6,7 +6,7 @@ import type { DockerApi } from '../../engine-api/api.ts';
 import { nameOf } from '../../engine-api/label-report.ts';
 import type { DockerNetwork, LabelledContainer } from '../../engine-api/schemas.ts';
 import type { ContainerLabels } from './container-labels.ts';
-import { misspelling } from './labels.ts';
+import { unknownKeys } from './labels.ts';
 
 export interface StrayLabelsDeps {
   readonly api: Pick<DockerApi, 'labelled' | 'networks'>;
@@ -30,11 +30,11 @@ export async function strayLabels(
   };
   const findings: Finding[] = [];
   for (const container of containers) {
-    const { imageLabels, isImageGone } = await deps.labels.of(container);
+    const labels = await deps.labels.of(container);
+    const { imageLabels, isImageGone } = labels;
     const own = ourKeys(container.Labels).filter((key) => isImageGone === true || !(key in imageLabels));
     if (await isOnOverlay(container)) {
-      // Network policy reports a misspelt list, because that closes the container.
-      const unknown = own.filter((key) => !CONTAINER_LABELS.includes(key) && !misspelling(key));
+      const unknown = unknownKeys(container.Labels, labels);
       const what = `container "${nameOf(container)}" has unknown labels`;
       const fix = `Correct or remove them. The labels of containers are ${CONTAINER_LABELS.join(', ')}.`;
       findings.push(...ignoredKeysFinding(unknown, what, fix));

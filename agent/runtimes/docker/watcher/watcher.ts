@@ -24,7 +24,7 @@ import { optionOf } from '../../../overlay/networks/options.ts';
 import type { DockerApi } from '../../engine-api/api.ts';
 import type { EventListener } from '../../engine-api/events.ts';
 import { LabelReport } from '../../engine-api/label-report.ts';
-import type { Attachment, DockerEvent, DockerNetwork } from '../../engine-api/schemas.ts';
+import type { Attachment, DockerEvent, DockerNetwork, LabelledContainer } from '../../engine-api/schemas.ts';
 import { isDriver } from '../driver/deps.ts';
 import { DOCKER_DNS, RUNTIME } from '../runtime.ts';
 import { ContainerDetails } from './container-details.ts';
@@ -33,6 +33,7 @@ import type { ContainerFile, StoredContainer } from './container-file.ts';
 import { ContainerLabels } from './container-labels.ts';
 import type { LabelsDeps } from './container-labels.ts';
 import { ContainerPolicies } from './container-policies.ts';
+import type { SortedLabels } from './labels.ts';
 import { strayLabels } from './stray-labels.ts';
 import { omittedAliases } from '../../../overlay/endpoints/omitted-aliases.ts';
 
@@ -153,6 +154,11 @@ export class DockerWatcher implements EventListener {
         ),
     );
     return [...all.flatMap(({ overlay, workload }) => omittedAliases(overlay, workload)), ...cutNames];
+  }
+
+  /** Sorts a container's labels into its own and those of its image. Rejects with OverlaydError. */
+  labelsOf(container: LabelledContainer): Promise<SortedLabels> {
+    return this.#labels.of(container);
   }
 
   get isConnected(): boolean {
@@ -381,6 +387,8 @@ export class DockerWatcher implements EventListener {
   ): Promise<unknown> | undefined {
     const { endpoints, networks } = this.#deps;
     const known = endpoints.get(id);
+    // The start may still be refused, so the name must not lead to this container yet.
+    if (!isShared && containerId.startsWith('ep-') && known?.netns === undefined) return undefined;
     const running = this.#details.running?.get(containerId);
     // After a restart of the container, the details of its previous run remain until it has been inspected
     // again.

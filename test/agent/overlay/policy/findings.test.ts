@@ -117,7 +117,7 @@ void tap.test('rules that do not apply to some or all traffic are reported', asy
   off.set('macvlan', { policy, link: 'shared' });
   t.strictSame(off.texts(), [
     'info: the groups of container "plain" have no effect, because none of its networks has a policy mode',
-    'error: the rules of container "db" are ignored, because network "blue" has the policy mode off',
+    'error: the rules of container "db" are ignored, because network "blue" has no policy mode',
     'error: the rules of container "macvlan" are ignored, because it is on network "blue" through macvlan',
   ]);
   const on = setUp(t, 'deny');

@@ -10,6 +10,7 @@ import { nextEpoch } from '../../../../agent/platform/store/epoch.ts';
 import { STATE_FORMAT } from '../../../../agent/platform/store/format-file.ts';
 import { readEntries } from '../../../../agent/platform/store/journal.ts';
 import { migrateState } from '../../../../agent/platform/store/migrations/migrate.ts';
+import { isOlderContainer } from '../../../../agent/runtimes/starts/older-containers.ts';
 import { AttachmentRecords } from '../../../../agent/runtimes/attachments/records.ts';
 import { Disk } from '../../../history/disk.ts';
 import { recordingLog } from '../../recording-log.ts';
@@ -18,6 +19,10 @@ import { diskCalls } from './disk-calls.ts';
 const json = (content: object): string => JSON.stringify({ version: 1, ...content });
 const journalOf = (...lines: unknown[][]): string =>
   lines.map((line) => `${JSON.stringify(line)}\n`).join('');
+
+/** A migration stores the time, and the tests compare the results of several runs. */
+const NOW_MS = Date.now();
+Date.now = () => NOW_MS;
 
 const ROW = { network: 'd1', overlay: 'n1', ifName: 'ovl1', mac: 'm1', ips: [], claimed: [], sinceMs: 1 };
 const ATTACHMENT = {
@@ -141,9 +146,20 @@ void tap.test('the daemon finds the content of the old files in the journal', as
     'docker.jsonl',
     'epoch',
     'format',
+    'older-containers.json',
     'own-epoch',
   ]);
   t.equal(files['format'], `${STATE_FORMAT}\n`);
+  const containers = [{ container: 'app' }, { container: 'c1', createdMs: NOW_MS }];
+  const later = [{ container: 'job' }, { container: 'c9', createdMs: NOW_MS + 1 }];
+  t.ok(
+    containers.every((each) => isOlderContainer(stateDir, each)),
+    'the containers so far are older ones',
+  );
+  t.notOk(
+    later.some((each) => isOlderContainer(stateDir, each)),
+    'later containers are not',
+  );
   t.strictSame(JSON.parse(files['containers.json']!), { version: 1, containers: CONTAINERS });
 
   const journal = openJournal(t, stateDir);
