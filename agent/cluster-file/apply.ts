@@ -42,10 +42,10 @@ export async function applyFile(
     for (const each of differences) context.out(`${printable(differenceText(each))}\n`, 'verbatim');
 
   warn([...file.warnings, ...plan.cluster.warnings]);
-  warn(await checkPlan(api, plan).catch(asRefusal));
-
   const targets = removals.map(({ settings }) => ({ network: settings.name, reference: settings.id }));
   const steps = orderSteps(targets, transitions);
+  warn(await checkPlan(api, plan, steps).catch(asRefusal));
+
   const unconfirmed = new Set<string>();
   if (!isDryRun) {
     await execute(api, steps, {

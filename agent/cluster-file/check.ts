@@ -9,15 +9,14 @@ import { EXIT } from '../platform/cli/context.ts';
 import { printable } from '../platform/cli/output.ts';
 import { gatewayObstacle } from '../overlay/networks/host-gateway.ts';
 import { loweredMtuWarnings } from '../overlay/networks/network-mtu.ts';
-import { NETWORK_OPTIONS } from '../overlay/networks/options.ts';
+import { DEFAULT_WORD, updateValueOf } from '../overlay/networks/options.ts';
 import type { NetworkUpdate } from '../overlay/networks/options.ts';
 import { portsApi } from '../overlay/ports/api.ts';
 import { keyOfPort } from '../overlay/ports/mesh-ports.ts';
 import { portText } from '../inspect/flows/advice.ts';
 import { rulesApi } from '../inspect/flows/api.ts';
 import { entryJson } from '../inspect/flows/entries.ts';
-import { changesOf } from '../inspect/flows/rule-changes.ts';
-import { modeOffWarning } from '../inspect/flows/rule-warnings.ts';
+import { changesOf, checkSize, validEntries } from '../inspect/flows/rule-changes.ts';
 import type { RulesChange } from '../inspect/flows/schemas.ts';
 import { definitionsApi } from '../commands/definitions-api.ts';
 import { refuseConflict } from './cluster.ts';
@@ -27,16 +26,18 @@ import type { ServicePort } from './model.ts';
 import { asPreview } from './plan.ts';
 import type { Plan, PlannedTransition } from './plan.ts';
 import { refusing } from './refusal.ts';
-import { checkRoutes } from './routes.ts';
-import { lacksOutboundBridge, rulesUnderFormerMode } from './rule-bridge.ts';
-import { pausesRouting, policiesOf, portBatches } from './steps.ts';
+import { checkOverlap, checkRoutes } from './routes.ts';
+import { rulesUnderFormerMode } from './rule-bridge.ts';
+import { policyChangeOf, portBatches } from './steps.ts';
+import type { Step } from './steps.ts';
 
 const FLOWS_SHOWN = 5;
 
 /** Resolves to warnings about the changes. Rejects with OverlaydError. */
-export async function checkPlan(api: Api, plan: Plan): Promise<string[]> {
+export async function checkPlan(api: Api, plan: Plan, steps: readonly Step[]): Promise<string[]> {
   const checker = new Checker(api, plan);
   await checker.run();
+  for (const step of steps) await refusing(plan.file, undefined, () => checkBridge(step));
   return checker.warnings;
 }
 
@@ -95,6 +96,9 @@ class Checker {
     if (fixed !== undefined)
       await at(fixed.kind === 'label' ? 'labels' : fixed.name, () => refuseFixed(fixed));
 
+    // The daemon explains why a configured network cannot have rules.
+    if (present?.settings.origin !== 'configuration') await at('rules', () => checkMode(transition));
+
     if (creation?.entries !== undefined) {
       const body = asPreview(creation, this.#plan);
       await at('rules', () => this.#api.ask(definitionsApi.previewCreation, { body }));
@@ -106,15 +110,9 @@ class Checker {
       this.warnings.push(...loweredMtuWarnings(wanted?.settings.mtu, transition.before.settings));
     }
     await at('encrypted', () => checkRoutes(transition, this.#plan));
-    await at(NETWORK_OPTIONS.egressVia.name, () => checkEgressChange(transition));
+    await at('routed', () => checkOverlap(transition, this.#plan));
     await at('publish', () => checkGateway(transition));
     await this.#checkPorts(transition);
-
-    const { mode, entries } = policiesOf(transition).after;
-    if (mode === 'off' && entries.length > 0 && wanted !== undefined)
-      this.warnings.push(
-        `network "${network}" has the policy mode off, so it ignores its rules. Add "policy: audit" to its options.`,
-      );
   }
 
   async #checkOptions({ reference: name, change }: PlannedTransition): Promise<void> {
@@ -123,29 +121,19 @@ class Checker {
       await this.#api.ask(definitionsApi.previewUpdate, { parameters: { name }, body });
   }
 
-  async #checkEncryption(transition: PlannedTransition): Promise<void> {
-    const { network, reference: name, wanted, change } = transition;
-    if (!change.encrypts) return;
-
-    // The next run would not know that an interrupted one has paused the routing.
-    if (pausesRouting(transition) && wanted?.options.routed === undefined) {
-      const message = `network "${network}" is routed, and its encryption changes the networks that it reaches`;
-      throw new OverlaydError('OVL_ENCRYPTION_OBSTACLE', message, {
-        hint: 'Add "routed: true" or "routed: false" to its options.',
-      });
-    }
-
-    await this.#api.ask(definitionsApi.previewUpdate, { parameters: { name }, body: { encrypted: true } });
+  async #checkEncryption({ reference: name, change }: PlannedTransition): Promise<void> {
+    if (change.encrypts)
+      await this.#api.ask(definitionsApi.previewUpdate, { parameters: { name }, body: { encrypted: true } });
   }
 
   async #checkRules(transition: PlannedTransition): Promise<void> {
     const { network, reference: name } = transition;
-    const { before, after } = policiesOf(transition);
+    const { before, after } = policyChangeOf(transition);
     const beginsToDeny = before.mode === 'audit' && after.mode === 'deny';
     if (changesOf(before.entries, after.entries).length === 0 && !beginsToDeny) return;
 
     const entries = rulesUnderFormerMode(before, after).map(entryJson);
-    const body = { entries, reviewed: 'none', dryRun: true } as const;
+    const body = { entries, reviewed: 'none', beforeMode: true, dryRun: true } as const;
     const { warnings, denied } = await this.#api.ask(rulesApi.apply, { parameters: { name }, body });
     this.warnings.push(...ruleWarningsOf(network, warnings));
 
@@ -196,21 +184,34 @@ function freedPorts({ removals, transitions }: Plan): Set<string> {
   return new Set(closed.map(keyOfPort));
 }
 
-/** The daemon's advice for the mode off names a command, and the mode may be about to change. */
 export function ruleWarningsOf(network: string, warnings: readonly string[]): string[] {
-  return warnings
-    .filter((warning) => warning !== modeOffWarning(network))
-    .map((warning) => `network "${network}": ${warning}`);
+  return warnings.map((warning) => `network "${network}": ${warning}`);
 }
 
-function checkEgressChange(transition: PlannedTransition): void {
-  const { before, after } = policiesOf(transition);
-  if (transition.change.options.egressVia === undefined || !lacksOutboundBridge(before, after)) return;
+/** Rules that the cluster already ignores, and that the file does not have, are left to the doctor. */
+function checkMode({ network, wanted, before, change, creation }: PlannedTransition): void {
+  const { policy = updateValueOf(before.settings, 'policy') } = change.options;
+  const writesRules = (wanted?.entries.length ?? 0) > 0 || creation?.entries !== undefined;
+  const isAffected = writesRules || change.options.policy !== undefined;
+  if (policy !== DEFAULT_WORD || change.entries.length === 0 || !isAffected) return;
 
-  const message = `the egress hosts and the groups of network "${transition.network}" cannot change in one run, because traffic could leave on a path that neither version allows`;
-  throw new OverlaydError('OVL_EGRESS_OBSTACLE', message, {
-    hint: 'Apply a file with one of the two changes first, and then this file.',
+  const message = `network "${network}" would have rules but no policy mode, so it would ignore them`;
+  throw new OverlaydError('OVL_NO_POLICY_MODE', message, {
+    hint: 'Add "policy: labels" or "policy: deny" to its options, or "policy: audit" to only log what the rules would deny.',
   });
+}
+
+/** A bridge has the entries of both versions, so it can exceed a limit that they both keep. */
+function checkBridge(step: Step): void {
+  if (step.kind !== 'rules' || !step.isBridge) return;
+
+  try {
+    checkSize(validEntries(step.entries.map(entryJson)));
+  } catch (cause) {
+    if (!(cause instanceof OverlaydError)) throw cause;
+    const message = `the old and the new rules of network "${step.network}" are too large together: ${cause.message}`;
+    throw new OverlaydError(cause.code, message, { hint: 'Make the change in several smaller runs.', cause });
+  }
 }
 
 function checkGateway({ network, before, change }: PlannedTransition): void {

@@ -21,7 +21,7 @@ export function applyCommand(context: CliContext): Command {
   ])
     .argument('<FILE>', 'a file as "overlayd export" prints it, or "-" for stdin')
     .option('--dry-run', 'print the differences and change nothing; exit code 1 if there is a difference')
-    .option('--prune', 'also remove the networks, options, ports and rules that the file does not name')
+    .option('--prune', 'also remove the networks and the protections that the file does not name')
     .action(async (path: string, { socket, output, dryRun, prune }: ApplyFlags) => {
       const { readInputFile } = await import('../platform/cli/input-file.ts');
       const { FILE_INVALID } = await import('./fields.ts');

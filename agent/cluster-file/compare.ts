@@ -2,26 +2,37 @@
  * Compares one network with the file, and finds the state that it will have.
  *
  * The unit of comparison is an option, a port or one list of rules. The file replaces each one that it names.
- * The others stay, unless the run prunes.
+ * The others are removed if that closes something. The rest stays, unless the run prunes.
  */
+import type { PolicyMode } from '../../proto/policy/declared.ts';
 import { POLICY_LABELS } from '../../proto/policy/rules.ts';
 import type { RuleEntry } from '../../proto/policy/stored-rules.ts';
 import { matchesMtu } from '../overlay/networks/network-mtu.ts';
-import { NETWORK_OPTIONS, OPTION_KEYS, updateValueOf } from '../overlay/networks/options.ts';
+import {
+  NETWORK_OPTIONS,
+  OPTION_KEYS,
+  modeOfUpdate,
+  optionOf,
+  updateValueOf,
+} from '../overlay/networks/options.ts';
+import type { NetworkUpdate } from '../overlay/networks/options.ts';
 import { keyOfPort } from '../overlay/ports/mesh-ports.ts';
 import { entryJson, summedEntries } from '../inspect/flows/entries.ts';
 import { changesOf } from '../inspect/flows/rule-changes.ts';
-import type { StoredEntry } from '../inspect/flows/schemas.ts';
+import type { ListChange, StoredEntry } from '../inspect/flows/schemas.ts';
 import type { ListedDefinition } from '../commands/definitions-api.ts';
 import { usualValue } from './cluster.ts';
 import { portMappings } from './difference.ts';
 import type { Difference } from './difference.ts';
 import { FIXED_KEYS } from './model.ts';
 import type { NetworkState, OptionValues, ServicePort, WantedNetwork } from './model.ts';
-import { isLeftOverBridge } from './rule-bridge.ts';
+import { onlyAllowing } from './omitted-rules.ts';
+import { withoutBridge } from './rule-bridge.ts';
 
 export interface CompareOptions {
   readonly prunes: boolean;
+  /** The file names the network, so it lists all that may be open there. */
+  readonly isNamed: boolean;
   readonly origin: ListedDefinition['origin'];
 }
 
@@ -45,6 +56,11 @@ export function compareNetwork(
   return new Comparison(wanted, present, options).run();
 }
 
+/** How the network behaves once it has these options. */
+export function modeAfter({ settings }: NetworkState, options: OptionValues): PolicyMode {
+  return modeOfUpdate((options as NetworkUpdate).policy ?? optionOf(settings, 'policy'));
+}
+
 class Comparison {
   readonly #wanted: WantedNetwork;
   readonly #present: NetworkState;
@@ -61,7 +77,7 @@ class Comparison {
     this.#compareFixed();
     const encrypts = this.#compareEncryption();
     const options = this.#compareOptions();
-    const entries = this.#compareRules();
+    const entries = this.#compareRules(modeAfter(this.#present, options));
     const ports = this.#comparePorts();
 
     return { differences: this.#differences, encrypts, options, entries, ...ports };
@@ -105,11 +121,11 @@ class Comparison {
   }
 
   #compareOptions(): OptionValues {
-    const { prunes, origin } = this.#options;
+    const { prunes, isNamed, origin } = this.#options;
     const changed: OptionValues = {};
 
     for (const key of OPTION_KEYS) {
-      const { name, letter } = NETWORK_OPTIONS[key];
+      const { name, letter, values } = NETWORK_OPTIONS[key];
       const usual = usualValue(key, origin);
       const before = updateValueOf(this.#present.settings, key);
       const named = this.#wanted.options[key];
@@ -117,7 +133,8 @@ class Comparison {
       if (after === before || (named === undefined && origin === 'configuration')) continue;
 
       const subject = { kind: 'option', name, before: `${before}`, after: named?.toString() } as const;
-      if (named === undefined && !prunes) this.#note('keep', subject);
+      const closes = isNamed && values.some(({ value, opens }) => opens && value === before);
+      if (named === undefined && !prunes && !closes) this.#note('keep', subject);
       else if (letter === undefined) this.#note('refuse', subject);
       else {
         changed[key] = after;
@@ -130,21 +147,29 @@ class Comparison {
     return changed;
   }
 
-  #compareRules(): RuleEntry[] {
-    const { entries: wanted, options } = this.#wanted;
-    const { entries: present, settings } = this.#present;
-    const mode = options.policy ?? updateValueOf(settings, 'policy');
+  #compareRules(mode: PolicyMode): RuleEntry[] {
+    const { prunes, isNamed } = this.#options;
+    const { entries: wanted } = this.#wanted;
+    const { entries: present } = this.#present;
     const [olds, news] = [present, wanted].map(
       (all) => new Map(all.map((each) => [each.name, entryJson(each)])),
     );
 
-    const kept: StoredEntry[] = [];
-    for (const { name, list, action } of changesOf(present, wanted)) {
-      const [before, after] = [olds!.get(name)?.[list], news!.get(name)?.[list]];
-      const isKept =
-        action === 'remove' && !this.#options.prunes && !isLeftOverBridge(name, list, before, mode);
-      if (isKept) kept.push({ name, [list]: before });
+    const changes = changesOf(present, wanted);
+    const omitted = new Map<ListChange, StoredEntry>();
+    for (const change of prunes ? [] : changes) {
+      const { name, list, action, removed } = change;
+      const rules = action === 'remove' && withoutBridge(removed);
+      if (rules) omitted.set(change, { name, [list]: rules });
+    }
 
+    const closing = new Set(isNamed ? onlyAllowing({ mode, entries: wanted }, [...omitted.values()]) : []);
+    const kept = new Set(omitted.values()).difference(closing);
+
+    for (const change of changes) {
+      const { name, list, action } = change;
+      const [before, after] = [olds!.get(name)?.[list], news!.get(name)?.[list]];
+      const isKept = omitted.has(change) && kept.has(omitted.get(change)!);
       const values = { before: before?.join(', '), after: after?.join(', ') };
       this.#note(isKept ? 'keep' : action, { kind: 'rules', name, list: POLICY_LABELS[list], ...values });
     }
@@ -161,9 +186,8 @@ class Comparison {
 
     const openedPorts = this.#wanted.ports.filter((port) => before.get(idOf(port)) !== port.port);
     const unwanted = this.#present.ports.filter((port) => after.get(idOf(port)) !== port.port);
-    const isClosed = (port: ServicePort): boolean => this.#options.prunes || after.has(idOf(port));
-    const closedPorts = unwanted.filter(isClosed);
-    const keptPorts = unwanted.filter((port) => !isClosed(port));
+    const { prunes, isNamed } = this.#options;
+    const [closedPorts, keptPorts] = prunes || isNamed ? [unwanted, []] : [[], unwanted];
 
     for (const { name, mapping } of portMappings(closedPorts))
       this.#note('remove', { kind: 'port', name, before: mapping });

@@ -54,6 +54,7 @@ async function send(api: Api, step: Step): Promise<Outcome> {
         revision,
         ifUnchanged: true,
         reviewed: 'none',
+        beforeMode: true,
       } as const;
       const { warnings, unconfirmed } = await api.ask(rulesApi.apply, { parameters, body });
       return { warnings: isBridge ? [] : ruleWarningsOf(step.network, warnings), unconfirmed };

@@ -79,16 +79,21 @@ class Planner {
   }
 
   update(before: ClusterNetwork, wanted?: WantedNetwork): PlannedTransition {
-    const { id, name, origin } = before.settings;
-    const change = compareNetwork(wanted ?? nothingOf(name), before, { prunes: this.#prunes, origin });
+    const { id, name, origin, isOverlapped } = before.settings;
+    const isNamed = wanted !== undefined;
+    const change = compareNetwork(wanted ?? nothingOf(name), before, {
+      prunes: this.#prunes,
+      isNamed,
+      origin,
+    });
 
-    return { network: name, reference: id, wanted, before, change };
+    return { network: name, reference: id, wanted, before, change, gainsRoutes: isNamed && isOverlapped };
   }
 
   /** The new network may inherit options and rules from a removed one, and these are differences too. */
   async create(wanted: WantedNetwork): Promise<PlannedTransition> {
     const { name } = wanted;
-    const options = { prunes: this.#prunes, origin: 'command' } as const;
+    const options = { prunes: this.#prunes, isNamed: true, origin: 'command' } as const;
     await refusing(this.#plan.file, wanted.lineOf(), () => this.#refuseExternal(wanted));
 
     // The output shows what the file adds to a network that has only its fixed and its inherited parts.

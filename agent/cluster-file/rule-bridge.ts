@@ -1,33 +1,80 @@
 /**
- * A network's rules and its options are separate records, so one of them changes first. In two cases, both
- * orders would open something for a moment. The network then has other rules during the change, the bridge.
+ * Computes the rules that a network has during a change, which are called the bridge.
+ *
+ * A connection must pass the outbound rules of its client and the inbound rules of its server. These may
+ * belong to two networks, and two hosts enforce them, so they never change at the same moment. If both sides
+ * change, the new rules of one side and the old rules of the other can allow what neither version allows.
+ * The bridge allows only what both versions allow. While the networks get their bridges, the cluster is
+ * therefore no more open than before, and while they get their new rules, no more open than afterwards.
  */
 import { isEnforcing } from '../../proto/policy/compile.ts';
 import type { PolicyMode } from '../../proto/policy/declared.ts';
-import { EVERY_CONTAINER } from '../../proto/policy/rules.ts';
-import type { PolicyText } from '../../proto/policy/rules.ts';
+import type { Direction } from '../../proto/policy/rows.ts';
+import { EVERY_CONTAINER, formatPeer, itemsOf, parseRules } from '../../proto/policy/rules.ts';
+import type { PolicyText, Rule } from '../../proto/policy/rules.ts';
+import { LIST_OF, StoredRules } from '../../proto/policy/stored-rules.ts';
 import type { RuleEntry } from '../../proto/policy/stored-rules.ts';
+import { DIRECTIONS } from '../inspect/flows/drafts.ts';
 import { entryJson, summedEntries } from '../inspect/flows/entries.ts';
 import { changesOf } from '../inspect/flows/rule-changes.ts';
+import type { StoredEntry } from '../inspect/flows/schemas.ts';
 
 export interface Policy {
   readonly mode: PolicyMode;
   readonly entries: readonly RuleEntry[];
 }
 
-/** The rules that a network has while its mode and its egress hosts change. */
-export function rulesDuring(
-  before: Policy,
-  after: Policy,
-  changesEgressHosts: boolean,
-): readonly RuleEntry[] {
-  // The mode changes first, and the rules then have no effect.
-  if (!isEnforcing(after.mode)) return before.entries;
+export interface PolicyChange {
+  readonly before: Policy;
+  readonly after: Policy;
+  /** Like a server's rules, the egress hosts must not meet the outbound rules of the other version. */
+  readonly changesEgressHosts: boolean;
+}
 
-  const inbound = rulesUnderFormerMode(before, after);
-  return changesEgressHosts && isEnforcing(before.mode)
-    ? withCommonOutbound(inbound, before.entries)
-    : inbound;
+/** The sides of connections that a change can affect, also through the rules of routed networks. */
+type Sides = Readonly<Record<'inbound' | 'outbound', boolean>>;
+
+/** Marks a list that only a bridge has, so that the run after an interruption removes it. */
+const BRIDGE_RULE = 'overlayd-apply';
+/** Stands in for the `dns:` rules that a bridge omits, because all names may resolve without such a rule. */
+const NO_DNS_NAME = 'dns:overlayd-apply.invalid';
+
+/**
+ * The rules that a network has while its mode and its egress hosts change. If it reaches other networks
+ * meanwhile, `routed` describes their changes together with its own.
+ */
+export function rulesDuring(change: PolicyChange, routed: Sides | undefined): readonly RuleEntry[] {
+  const { before, after } = change;
+
+  if (isEnforcing(before.mode) && isEnforcing(after.mode)) {
+    const { inbound, outbound } = routed ?? changedSides([change]);
+    return outbound && (inbound || change.changesEgressHosts)
+      ? commonRules(before.entries, after.entries)
+      : rulesUnderFormerMode(before, after);
+  }
+
+  // The lists of one version have no effect. Under audit, its groups still count in the rules of others.
+  const hasVisibleGroups = routed !== undefined && before.mode !== 'off' && after.mode !== 'off';
+  const [kept, other] = isEnforcing(before.mode) || after.mode === 'off' ? [before, after] : [after, before];
+  return hasVisibleGroups ? commonRules(kept.entries, withGroupsOf(kept, other)) : kept.entries;
+}
+
+export function changedSides(changes: readonly PolicyChange[]): Sides {
+  const all = changes.map(sidesOf);
+  return { inbound: all.some(({ inbound }) => inbound), outbound: all.some(({ outbound }) => outbound) };
+}
+
+function sidesOf({ before, after }: PolicyChange): Sides {
+  const lists = new Set(changesOf(before.entries, after.entries).map(({ list }) => list));
+  const isEnforced = isEnforcing(before.mode) && isEnforcing(after.mode);
+  const changesMode = before.mode !== after.mode;
+
+  // Rules on both sides name containers, and a network with the mode off announces no names.
+  const changesNames = (lists.has('groups') && after.mode !== 'off') || (changesMode && !isEnforced);
+  return {
+    inbound: changesNames || (isEnforced && (changesMode || lists.has('allow'))),
+    outbound: changesNames || (isEnforced && lists.has('allowOut')),
+  };
 }
 
 /**
@@ -43,44 +90,94 @@ export function rulesUnderFormerMode(before: Policy, after: Policy): readonly Ru
   return summedEntries([...after.entries.map(entryJson), { name: EVERY_CONTAINER, allow: [] }]);
 }
 
-/** An interrupted run can leave that empty list. It has no effect under `deny`, so any run removes it. */
-export function isLeftOverBridge(
-  name: string,
-  list: keyof PolicyText,
-  rules: readonly string[] | undefined,
-  mode: unknown,
-): boolean {
-  return name === EVERY_CONTAINER && list === 'allow' && rules?.length === 0 && mode === 'deny';
+/** The lists of one version with the groups of the other. */
+function withGroupsOf(lists: Policy, groups: Policy): RuleEntry[] {
+  return summedEntries([
+    ...lists.entries.map((entry) => entryJson({ ...entry, groups: undefined })),
+    ...groups.entries.map(({ name, groups: text }) => entryJson({ name, groups: text })),
+  ]);
 }
 
 /**
- * Whether a change of the egress hosts has no bridge. A container that changes its groups gets other outbound
- * lists, and a comparison of the lists does not show what both versions allow it.
+ * The rules that allow each container only what both versions allow it, whichever rules it has itself.
+ *
+ * A list that only one version has becomes empty: it may be all that restricts one container, and may add to
+ * the own rules of another. For the same reason, an entry that joins or leaves a group gets a list for each
+ * direction that the group restricts.
  */
-export function lacksOutboundBridge(before: Policy, after: Policy): boolean {
-  if (!isEnforcing(before.mode) || !isEnforcing(after.mode)) return false;
+function commonRules(first: readonly RuleEntry[], second: readonly RuleEntry[]): RuleEntry[] {
+  const [olds, news] = [first, second].map((all) => new Map(all.map((entry) => [entry.name, entry])));
+  const versions = [first, second].map((entries) => new StoredRules(entries));
 
-  const hasOutboundList = [...before.entries, ...after.entries].some(
-    ({ allowOut }) => allowOut !== undefined,
-  );
-  return hasOutboundList && changesOf(before.entries, after.entries).some(({ list }) => list === 'groups');
-}
+  const entries = Array.from(new Set([...olds!.keys(), ...news!.keys()]), (name) => {
+    const pair: PolicyText[] = [olds!.get(name) ?? {}, news!.get(name) ?? {}];
+    const groups = pair.map((entry) => itemsOf(entry.groups ?? ''));
+    const common = groups[0]!.filter((group) => groups[1]!.includes(group));
+    const changed = groups.map((all) => all.filter((group) => !common.includes(group)));
+    const entry: StoredEntry = { name, ...(common.length > 0 && { groups: common }) };
 
-/**
- * The new rules must not let traffic leave through the former egress hosts, nor the former rules through the
- * new ones. Each outbound list therefore allows only what both of its versions allow.
- */
-function withCommonOutbound(entries: readonly RuleEntry[], former: readonly RuleEntry[]): RuleEntry[] {
-  const listsOf = (all: readonly RuleEntry[]): Map<string, string[] | undefined> =>
-    new Map(all.map((entry) => [entry.name, entryJson(entry).allowOut]));
-  const [olds, news] = [listsOf(former), listsOf(entries)];
+    for (const direction of DIRECTIONS) {
+      const omitted = versions.flatMap((version, i) => listsOfGroups(version, changed[i]!, direction));
+      const [old, next] = pair.map((each) => each[LIST_OF[direction]]);
+      const list = commonList(old, next, omitted);
+      if (list !== undefined) entry[LIST_OF[direction]] = list;
+    }
 
-  const outbound = [...new Set([...olds.keys(), ...news.keys()])].flatMap((name) => {
-    const [old, next] = [olds.get(name), news.get(name)];
-    if (old === undefined && next === undefined) return [];
-    return { name, allowOut: (next ?? []).filter((rule) => old?.includes(rule)) };
+    return entry;
   });
-  const inbound = entries.map((entry) => ({ ...entryJson(entry), allowOut: undefined }));
 
-  return summedEntries([...inbound, ...outbound]);
+  return summedEntries(entries.filter((entry) => Object.keys(entry).length > 1));
+}
+
+/** The lists that an entry gets through these groups. */
+export function listsOfGroups(
+  rules: StoredRules,
+  groups: readonly string[],
+  direction: Direction,
+): (readonly Rule[])[] {
+  // All containers keep the entry `*`, which accounts for its own groups.
+  const names =
+    groups.length === 0 ? [] : [...rules.withGroups(groups)].filter((name) => name !== EVERY_CONTAINER);
+  return names.map((name) => rules.rulesOf(name, direction)).filter((list) => list !== undefined);
+}
+
+/** `omitted` has the lists of the groups that the entry has in only one version. */
+function commonList(
+  oldText: string | undefined,
+  newText: string | undefined,
+  omitted: readonly (readonly Rule[])[],
+): string[] | undefined {
+  if ((oldText ?? newText) === undefined && omitted.length === 0) return undefined;
+  if (oldText === newText && oldText !== undefined && omitted.length === 0) return itemsOf(oldText);
+
+  const [old = [], next = []] = [oldText, newText].map((text) => parseRules(text ?? '').value);
+  const common = [
+    ...next.filter((rule) => old.some((other) => covers(other, rule))),
+    ...old.filter((rule) => next.some((other) => covers(other, rule))),
+  ];
+
+  const hasDns = (rules: readonly Rule[]): boolean => rules.some(({ peer }) => peer.kind === 'dns');
+  const losesDns = [old, next, ...omitted].some(hasDns) && !hasDns(common);
+  const isTemporary =
+    newText === undefined && (oldText === undefined || itemsOf(oldText).includes(BRIDGE_RULE));
+  return [
+    ...common.map(({ text }) => text),
+    ...(losesDns ? [NO_DNS_NAME] : []),
+    ...(isTemporary ? [BRIDGE_RULE] : []),
+  ];
+}
+
+/** The list without what the bridge of an interrupted run has added. Undefined if that is the whole list. */
+export function withoutBridge(rules: readonly string[]): string[] | undefined {
+  return rules.includes(BRIDGE_RULE) ? undefined : rules.filter((rule) => rule !== NO_DNS_NAME);
+}
+
+/** Whether `wide` allows all that `narrow` does. Different peers count as having nothing in common. */
+function covers(wide: Rule, narrow: Rule): boolean {
+  if (formatPeer(wide.peer) !== formatPeer(narrow.peer)) return false;
+  if (wide.protocol === undefined) return true;
+  if (wide.protocol !== narrow.protocol) return false;
+
+  const { ports } = wide;
+  return ports === undefined || narrow.ports!.every((port) => port >= ports[0] && port <= ports[1]);
 }

@@ -1,30 +1,39 @@
 /**
- * Turns the changes of networks into requests, in an order in which no container is ever more open than it
- * was before or will be afterwards. Each request is atomic, so that also holds for an interrupted run, and
- * the next run finds the rest by comparing again.
+ * Turns the changes of networks into requests, in an order in which no pair of a client and a server is ever
+ * more open than it was before or will be afterwards. That holds after each request, and so also for an
+ * interrupted run. The next run finds the rest by comparing again.
  */
 import { valueLevel } from '../../proto/networks/options.ts';
+import { isEnforcing } from '../../proto/policy/compile.ts';
 import { revisionOf } from '../../proto/policy/rule-set-record.ts';
 import type { RuleEntry } from '../../proto/policy/stored-rules.ts';
-import {
-  NETWORK_OPTIONS,
-  UPDATABLE_KEYS,
-  modeOfUpdate,
-  optionOf,
-  updateValueOf,
-} from '../overlay/networks/options.ts';
+import { NETWORK_OPTIONS, UPDATABLE_KEYS, optionOf, updateValueOf } from '../overlay/networks/options.ts';
 import type { NetworkUpdate, OptionKey } from '../overlay/networks/options.ts';
 import { COMMAND_PORTS_MAX } from '../overlay/ports/api.ts';
 import type { ServicePorts } from '../overlay/ports/api.ts';
 import { changesOf } from '../inspect/flows/rule-changes.ts';
 import type { NetworkCreation } from '../commands/definitions-api.ts';
+import { modeAfter } from './compare.ts';
 import type { Change } from './compare.ts';
 import type { NetworkState, OptionValue, ServicePort } from './model.ts';
-import { rulesDuring } from './rule-bridge.ts';
-import type { Policy } from './rule-bridge.ts';
+import { changedSides, rulesDuring } from './rule-bridge.ts';
+import type { PolicyChange } from './rule-bridge.ts';
 
 /** All networks finish a phase before the next one begins, because routing connects them. */
-const PHASES = ['removal', 'closing', 'encryption', 'policy', 'creation', 'opening', 'publishing'] as const;
+const PHASES = [
+  'pausing',
+  'removal',
+  'closing',
+  'encryption',
+  'bridging',
+  'tightening',
+  'egress',
+  'loosening',
+  'rules',
+  'creation',
+  'opening',
+  'publishing',
+] as const;
 type Phase = (typeof PHASES)[number];
 
 interface PortBatch {
@@ -58,12 +67,21 @@ export interface Transition extends Target {
   readonly before: NetworkState;
   readonly change: Change;
   readonly creation?: NetworkCreation;
+  /** An overlapping network has kept this one from being routed, until now. */
+  readonly gainsRoutes?: boolean;
 }
 
 export function orderSteps(removals: readonly Target[], transitions: readonly Transition[]): Step[] {
+  const routed = transitions.filter((each) => staysRouted(each) && !pausesRouting(each, transitions));
+  const sides = routed.length > 1 ? changedSides(routed.map(policyChangeOf)) : undefined;
+  const plan = (transition: Transition): Step[] => {
+    const bridge = rulesDuring(policyChangeOf(transition), routed.includes(transition) ? sides : undefined);
+    return stepsOf(transition, bridge, pausesRouting(transition, transitions));
+  };
+
   const steps = [
     ...removals.map((target): Step => ({ ...target, kind: 'remove', phase: 'removal' })),
-    ...transitions.toSorted((a, b) => openChoices(a) - openChoices(b)).flatMap(stepsOf),
+    ...transitions.toSorted((a, b) => openChoices(a) - openChoices(b)).flatMap(plan),
   ];
 
   return steps.sort((a, b) => PHASES.indexOf(a.phase) - PHASES.indexOf(b.phase));
@@ -77,8 +95,8 @@ function openChoices({ creation }: Transition): number {
   return 2 * Number(subnets.length === 0) + Number(vni === undefined);
 }
 
-function stepsOf(transition: Transition): Step[] {
-  const { network, reference, change, creation } = transition;
+function stepsOf(transition: Transition, bridge: readonly RuleEntry[], isPaused: boolean): Step[] {
+  const { network, reference, before, change, creation } = transition;
   const steps: Step[] = [];
   const add = (phase: Phase, requests: readonly Request[]): void => {
     // A new network needs updates only for what it has inherited, and they must follow its creation.
@@ -88,27 +106,52 @@ function stepsOf(transition: Transition): Step[] {
   };
 
   const { closing, other, opening } = optionsByDirection(transition);
-  if (pausesRouting(transition)) {
-    closing.routed = false;
-    opening.routed = true;
-  }
+  if (isPaused) opening.routed = true;
+
+  const { policy } = change.options as NetworkUpdate;
+  const mode = policy === undefined ? [] : updates({ policy });
+  const policies = policyChangeOf(transition);
+  const isLooser = valueLevel('policy', policies.after.mode) < valueLevel('policy', policies.before.mode);
 
   if (creation !== undefined) add('creation', [{ kind: 'create', creation }]);
+  if (isPaused) add('pausing', updates({ routed: false }));
   add('closing', [...portRequests('unpublish', change.closedPorts), ...updates(closing)]);
   if (change.encrypts) add('encryption', updates({ encrypted: true }));
-  add('policy', policyRequests(transition, other));
+  add('bridging', ruleRequests(before.entries, bridge, change));
+  // The other options change while the stricter of the two modes applies.
+  if (!isLooser) add('tightening', mode);
+  add('egress', updates(other));
+  if (isLooser) add('loosening', mode);
+  add('rules', ruleRequests(bridge, change.entries, change));
   add('opening', updates(opening));
   add('publishing', portRequests('publish', change.openedPorts));
 
   return steps;
 }
 
+function staysRouted({ before, change, creation }: Transition): boolean {
+  return creation === undefined && optionOf(before.settings, 'routed') && change.options.routed !== false;
+}
+
 /**
- * Encrypted networks are routed only to each other. So a network gets new neighbours when it is encrypted,
- * which must wait until these have their new rules.
+ * Whether a routed network must be cut off from the others until all have their new rules:
+ *
+ * - It gets new neighbours, through its encryption or the end of an overlap.
+ * - It leaves the mode off for an enforcing one, and a neighbour does the reverse. If neither enforced rules,
+ *   both would be open. If both did, rules would match the names that each has in only one version.
  */
-export function pausesRouting({ before, change }: Transition): boolean {
-  return change.encrypts && optionOf(before.settings, 'routed') && change.options.routed !== false;
+function pausesRouting(transition: Transition, all: readonly Transition[]): boolean {
+  if (!staysRouted(transition)) return false;
+
+  const switches = (each: Transition, from: 'before' | 'after', to: 'before' | 'after'): boolean => {
+    const policies = policyChangeOf(each);
+    return policies[from].mode === 'off' && isEnforcing(policies[to].mode);
+  };
+  const swapsModes =
+    switches(transition, 'before', 'after') &&
+    all.some((other) => staysRouted(other) && switches(other, 'after', 'before'));
+
+  return transition.change.encrypts || transition.gainsRoutes === true || swapsModes;
 }
 
 /** Sorts the changed options, except the policy mode, by what they do. The table of options tells that. */
@@ -139,41 +182,23 @@ function openness(key: OptionKey, value: OptionValue): number {
   return protection === undefined || isList ? 0 : -valueLevel(key, `${value}`);
 }
 
-export function policiesOf({ before, change }: Transition): Record<'before' | 'after', Policy> {
-  const mode = optionOf(before.settings, 'policy');
-  const { policy = mode } = change.options as NetworkUpdate;
+export function policyChangeOf({ before, change }: Transition): PolicyChange {
   return {
-    before: { mode, entries: before.entries },
-    after: { mode: modeOfUpdate(policy), entries: change.entries },
+    before: { mode: optionOf(before.settings, 'policy'), entries: before.entries },
+    after: { mode: modeAfter(before, change.options), entries: change.entries },
+    changesEgressHosts: change.options.egressVia !== undefined,
   };
 }
 
-/** The `other` options change while the stricter of the two modes applies. */
-function policyRequests(transition: Transition, other: NetworkUpdate): Request[] {
-  const { before, after } = policiesOf(transition);
-  const rise = valueLevel('policy', after.mode) - valueLevel('policy', before.mode);
-  const during = rulesDuring(before, after, other.egressVia !== undefined);
+function ruleRequests(
+  stored: readonly RuleEntry[],
+  entries: readonly RuleEntry[],
+  change: Change,
+): Request[] {
+  if (changesOf(stored, entries).length === 0) return [];
 
-  const requests: Request[] = [];
-  let stored = before.entries;
-  const store = (entries: readonly RuleEntry[]): void => {
-    if (changesOf(stored, entries).length === 0) return;
-
-    const isBridge = changesOf(entries, after.entries).length > 0;
-    requests.push({ kind: 'rules', entries, revision: revisionOf(stored), isBridge });
-    stored = entries;
-  };
-
-  const { policy } = transition.change.options as NetworkUpdate;
-  const modeUpdates = policy === undefined ? [] : updates({ policy });
-
-  store(during);
-  if (rise >= 0) requests.push(...modeUpdates);
-  requests.push(...updates(other));
-  if (rise < 0) requests.push(...modeUpdates);
-  store(after.entries);
-
-  return requests;
+  const isBridge = changesOf(entries, change.entries).length > 0;
+  return [{ kind: 'rules', entries, revision: revisionOf(stored), isBridge }];
 }
 
 function updates(update: NetworkUpdate): Request[] {

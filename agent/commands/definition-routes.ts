@@ -9,6 +9,7 @@ import type { ClusterHosts } from '../overlay/networks/cluster-hosts.ts';
 import { definitionOf } from '../overlay/networks/definitions/definition-of.ts';
 import type { NetworkDefinition } from '../overlay/networks/interface.ts';
 import { specOf } from '../overlay/networks/network-spec.ts';
+import { refuseWithoutMode } from '../overlay/policy/missing-mode.ts';
 import { definitionsApi } from './definitions-api.ts';
 import type { ListedDefinition, NetworkSettings } from './definitions-api.ts';
 import type { ClusterNetworkCommands } from './network-commands.ts';
@@ -32,6 +33,7 @@ export function definitionRoutes(parts: Parts): Route[] {
     ),
     route(definitionsApi.previewCreation, ({ body: { network, entries } }) => {
       const preview = definitions.creation.preview(specOf(network));
+      refuseWithoutMode(preview, entries ?? []);
       if (entries !== undefined) ruleCommands.prepareEntries(network.name, entries);
       return settingsOf(preview);
     }),
@@ -48,6 +50,7 @@ function listDefinitions({ definitions, hosts }: Parts): ListedDefinition[] {
   definitions.refresh();
   const { networks, apart } = definitions.resolution;
   const contested = new Set(apart.map(({ value }) => value.name));
+  const overlapped = new Set(definitions.routing.refused.map(({ network }) => network.id));
 
   const listed = networks.map((network): ListedDefinition => {
     const chosen = originOf(network)?.chosen;
@@ -57,6 +60,7 @@ function listDefinitions({ definitions, hosts }: Parts): ListedDefinition[] {
       origin: originKind(network, hosts),
       chosen: (['vni', 'mtu'] as const).filter((key) => chosen?.[key] === true),
       hasConflict: contested.has(network.value.name),
+      isOverlapped: overlapped.has(network.id),
     };
   });
   return sortBy(listed, ({ name }) => name);

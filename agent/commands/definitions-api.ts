@@ -34,6 +34,7 @@ const definitionSchema = settingsSchema.extend({
     .describe('command: a command of overlayd or of a container runtime has created the network'),
   chosen: z.array(z.enum(['vni', 'mtu'])).describe('The values that overlayd has chosen'),
   hasConflict: z.boolean().describe('Another network has the same name'),
+  isOverlapped: z.boolean().describe('The network is not routed, because it overlaps an older routed one'),
 });
 export type ListedDefinition = z.infer<typeof definitionSchema>;
 named('NetworkDefinition', definitionSchema);

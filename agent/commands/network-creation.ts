@@ -8,6 +8,7 @@ import type { NetworkSpec } from '../overlay/networks/interface.ts';
 import type { LocalNetworks } from '../overlay/networks/local/local-networks.ts';
 import { loweredMtuWarnings } from '../overlay/networks/network-mtu.ts';
 import { NETWORK_OPTIONS, optionOf, requestLabels } from '../overlay/networks/options.ts';
+import { refuseWithoutMode } from '../overlay/policy/missing-mode.ts';
 import { modeForList } from '../inspect/flows/outbound-list.ts';
 import type { StoredEntry } from '../inspect/flows/schemas.ts';
 import type { PendingList, RuleCommands } from './rule-commands.ts';
@@ -47,6 +48,8 @@ export async function runCreateWithRules(
 ): Promise<CreationOutcome> {
   definitions.refresh();
   const isNew = definitions.find(spec.name) === undefined;
+  if (entries !== undefined) refuseWithoutMode(definitions.creation.preview(spec), entries);
+
   const rules = entries && ruleCommands.prepareEntries(spec.name, entries);
   if (!isNew && rules?.isChange === true) {
     throw new OverlaydError(

@@ -36,7 +36,7 @@ rootTest('ctr run --cni', testbedProblem()?.message ?? engineProblem() ?? missin
   const rules =
     'services: { app: { labels: [overlayd.allow=default-client:80] }, default-muted: { labels: [overlayd.allow-out, overlayd.groups=default-client] } }';
   await host.sh(
-    `echo '${rules}' | overlayd policy apply blue - && overlayd networks update blue --policy deny`,
+    `overlayd networks update blue --policy deny && echo '${rules}' | overlayd policy apply blue -`,
   );
   const fetches = (name: string): Promise<boolean> =>
     host

@@ -117,7 +117,8 @@ function follow(
   if (update['encrypted'] === true) return encrypt(context, network!, send);
   const values = Object.entries(update).map(([key, value]): Assignment => [
     network!.options[key]!,
-    String(value),
+    // The model follows what a network does, and without a mode that is the same as with off.
+    key === 'policy' && value === 'default' ? 'off' : String(value),
   ]);
   return change(context, values, send);
 }

@@ -1,100 +1,21 @@
 /**
  * Applies random files one after the other, and reads the cluster between all requests. No state on the way
- * may permit something that both the first and the last state forbid. Some runs are interrupted and repeated.
+ * may permit something that both the first and the last state forbid, to any pair of a client and a server.
+ * Some runs are interrupted and repeated.
  */
 import t from 'tap';
 import { readCluster } from '../../agent/cluster-file/cluster.ts';
-import type { Cluster } from '../../agent/cluster-file/cluster.ts';
+import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import { optionOf } from '../../agent/overlay/networks/options.ts';
 import { below, SeededRng } from '../../proto/rng.ts';
-import { StoredRules } from '../../proto/policy/stored-rules.ts';
+import { openedOnTheWay, randomFile } from '../agent/cluster-file/openness.ts';
+import type { FileText, State } from '../agent/cluster-file/openness.ts';
 import { testSeed } from '../seed.ts';
 import { IS_SOAK } from '../soak.ts';
 import { FileUser } from './cluster-file.ts';
 import { Operator } from './operator.ts';
 
-const NETWORKS = ['red', 'blue'];
-const CONTAINERS = ['web', 'db'];
-const PEERS = ['192.0.2.1', '192.0.2.2'];
 const MATCHES = 'The cluster matches the file.\n';
-
-/** All that the containers of the cluster can do, or that can be done to them. */
-function permissions({ networks }: Cluster): Set<string> {
-  const all = new Set<string>();
-
-  for (const { settings, entries, ports } of networks) {
-    const { name, encrypted } = settings;
-    const mode = optionOf(settings, 'policy');
-    const isOpen = mode === 'off' || mode === 'audit';
-    const neighbours = networks.filter(
-      ({ settings: other }) =>
-        other !== settings &&
-        other.encrypted === encrypted &&
-        [other, settings].every((each) => optionOf(each, 'routed')),
-    );
-
-    for (const container of CONTAINERS) {
-      const lists = new StoredRules(entries).addTo({}, [container]);
-      const allowed = (direction: 'in' | 'out'): string[] => {
-        const list = lists[direction] ?? (direction === 'in' && mode === 'deny' ? [] : undefined);
-        return PEERS.filter((peer) => isOpen || (list?.some(({ text }) => text.includes(peer)) ?? true));
-      };
-      const add = (text: string): void => {
-        all.add(`${name} ${container} ${text}`);
-        if (!encrypted) all.add(`${name} ${container} ${text}, unencrypted`);
-      };
-
-      for (const peer of allowed('out')) add(`reaches ${peer} via ${optionOf(settings, 'egressVia')}`);
-      for (const peer of allowed('in')) {
-        add(`accepts ${peer}`);
-        if (optionOf(settings, 'mesh')) add(`accepts ${peer} on all hosts`);
-        if (optionOf(settings, 'guard') !== 'strict') add(`accepts a forged ${peer}`);
-        for (const other of neighbours) add(`accepts ${peer} from ${other.settings.name}`);
-        for (const port of ports.filter((each) => each.name === container))
-          add(`accepts ${peer} on ${port.hostPort}:${port.port}`);
-      }
-    }
-
-    const discovery = optionOf(settings, 'discovery');
-    if (discovery) all.add(`${name} lists administrators`);
-    if (discovery === 'all') all.add(`${name} lists workers`);
-    if (optionOf(settings, 'guard') === 'off') all.add(`${name} has no guard`);
-  }
-
-  return all;
-}
-
-/** A file for `--prune`. Encryption can only be turned on, and all networks get it at once. */
-function randomFile(rng: SeededRng, encrypted: boolean): string {
-  const pick = <const T extends unknown[]>(...choices: T): T[number] => choices[below(rng, choices.length)]!;
-  const list = (): string | undefined => pick(undefined, undefined, '', ...PEERS, PEERS.join());
-  const holder = pick(...NETWORKS);
-
-  const networkOf = (name: string): object => {
-    const policy = pick(undefined, 'off', 'audit', 'labels', 'labels', 'deny', 'deny');
-    const options = {
-      policy,
-      routed: pick(true, true, false),
-      mesh: pick(undefined, true),
-      guard: pick(undefined, 'strict', policy === 'off' ? 'off' : undefined),
-      discovery: pick(undefined, true, 'all'),
-      'egress-via': pick(undefined, undefined, 'internet@a', 'internet@b'),
-    };
-    const rules = [...CONTAINERS, 'group', '*'].flatMap((entry) => {
-      const groups = entry === 'web' ? pick(undefined, 'group') : undefined;
-      const labels = { 'overlayd.allow': list(), 'overlayd.allow-out': list(), 'overlayd.groups': groups };
-      const isUsed =
-        Object.values(labels).some((each) => each !== undefined) && below(rng, entry === '*' ? 4 : 1) === 0;
-      return isUsed ? [[entry, { labels }]] : [];
-    });
-    const publish = name === holder ? { [pick(...CONTAINERS)]: pick('8080:80', '8080:81') } : {};
-
-    return { encrypted, options, publish, rules: Object.fromEntries(rules) };
-  };
-
-  const names = NETWORKS.filter((name) => name === holder || below(rng, 8) > 0);
-  return JSON.stringify({ networks: Object.fromEntries(names.map((name) => [name, networkOf(name)])) });
-}
 
 class Interruption extends Error {}
 
@@ -107,12 +28,14 @@ for (let round = 0; round < (IS_SOAK ? 40 : 4); round++) {
     const a = await user.add('a');
     await user.add('b', a);
     const admin = new FileUser(user, a);
-    const read = async () => permissions(await readCluster(admin.api));
+    const read = async () => (await readCluster(admin.api)).networks;
 
     const files = 20;
     const firstEncrypted = below(rng, files);
+    let content: FileText | undefined;
     for (let index = 0; index < files; index++) {
-      const file = randomFile(rng, index >= firstEncrypted);
+      content = randomFile(rng, index >= firstEncrypted, content);
+      const file = JSON.stringify(content);
       const before = await admin.export();
       const states = [await read()];
       const interruptedAt = below(rng, 16);
@@ -125,13 +48,7 @@ for (let round = 0; round < (IS_SOAK ? 40 : 4); round++) {
         if (!(error instanceof Interruption)) throw error;
         return admin.apply(file, '--prune');
       });
-      // The test below has this refusal.
-      if (states.length === 1 && result.stderr.includes('cannot change in one run')) continue;
-
-      const last = await read();
-      const opened = states.flatMap((state) =>
-        [...state].filter((each) => !states[0]!.has(each) && !last.has(each)),
-      );
+      const opened = openedOnTheWay([...states, await read()]);
 
       const found = { status: result.status, opened, rest: (await admin.apply(file, '--dry-run')).stdout };
       if (
@@ -160,28 +77,53 @@ await t.test('an interrupted change from labels to deny is completed without --p
     if (admin.writes === 2) throw new Interruption('interrupted');
   };
   await test.rejects(admin.apply(fileOf('deny', 'new')), /interrupted/);
-  test.match(await admin.export(), "'*':");
+  test.match(await admin.export(), 'overlayd-apply');
 
   admin.beforeWrite = () => undefined;
   await admin.apply(fileOf('deny', 'new'));
   test.equal((await admin.apply(fileOf('deny', 'new'), '--dry-run')).stdout, MATCHES);
 });
 
-await t.test('egress hosts and groups change in two runs', async (test) => {
+await t.test('a restriction moves from a client to a server on another routed network', async (test) => {
+  const user = new Operator(test);
+  const admin = new FileUser(user, await user.add('a'));
+  const fileOf = (clientPort: string, serverPort: string): string => `networks:
+    red:
+      options: { policy: labels, routed: true }
+      rules: { web: { labels: { overlayd.allow-out: '*@blue${clientPort}' } } }
+    blue:
+      options: { policy: labels, routed: true }
+      rules: { db: { labels: { overlayd.allow: '*@red${serverPort}' } } }`;
+  await admin.apply(fileOf(':80', ''));
+
+  for (const file of [fileOf('', ':80'), fileOf(':80', '')]) {
+    const states: State[] = [];
+    const read = async () => void states.push((await readCluster(admin.api)).networks);
+    admin.beforeWrite = read;
+    test.equal((await admin.apply(file)).status, 0);
+
+    await read();
+    test.strictSame(openedOnTheWay(states), []);
+  }
+});
+
+await t.test('a network that an overlap has kept apart gets its routes after its rules', async (test) => {
   const user = new Operator(test);
   const a = await user.add('a');
-  await user.add('b', a);
   const admin = new FileUser(user, a);
-  const fileOf = (host: string, group: string): string => `networks:
-    red:
-      options: { policy: deny, egress-via: internet@${host} }
-      rules: { web: { labels: { overlayd.groups: ${group} } }, old: { labels: { overlayd.allow-out: '' } } }`;
-  await admin.apply(fileOf('a', 'old'));
+  for (const name of ['old', 'red'])
+    await user.ask(a, networksApi.create, { name, subnets: ['10.1.0.0/16'], labels: { drouter: 'true' } });
 
-  test.match(await admin.apply(fileOf('b', 'new')), {
-    status: 2,
-    stderr: /line 3: .* cannot change in one run/,
-  });
-  test.match(await admin.apply(fileOf('b', 'old')), { status: 0 });
-  test.match(await admin.apply(fileOf('b', 'new')), { status: 0 });
+  const modesWithRoutes = new Set<string>();
+  const read = async (): Promise<void> => {
+    const { settings } = (await readCluster(admin.api)).networks.at(-1)!;
+    if (optionOf(settings, 'routed') && !settings.isOverlapped)
+      modesWithRoutes.add(optionOf(settings, 'policy'));
+  };
+  admin.beforeWrite = read;
+  const file = 'networks: { red: { options: { routed: true, policy: deny } } }';
+  test.equal((await admin.apply(file, '--prune')).status, 0);
+
+  await read();
+  test.strictSame([...modesWithRoutes], ['deny']);
 });

@@ -7,12 +7,17 @@ import { clusterApi } from '../../agent/cluster/enrolment/api.ts';
 import { readCluster } from '../../agent/cluster-file/cluster.ts';
 import { exportCluster, exportJson } from '../../agent/cluster-file/export.ts';
 import { jsonSchema } from '../../agent/cluster-file/schema.ts';
+import { definitionsApi } from '../../agent/commands/definitions-api.ts';
 import { rulesApi } from '../../agent/inspect/flows/api.ts';
 import { networksApi } from '../../agent/overlay/networks/commands/api.ts';
 import { NETWORK_OPTIONS, OPTION_KEYS, optionText } from '../../agent/overlay/networks/options.ts';
 import { portsApi } from '../../agent/overlay/ports/api.ts';
+import type { OverlaydError } from '../../agent/platform/base/errors.ts';
+import { commandsIn } from '../../agent/platform/base/printed-commands.ts';
 import { FileUser } from './cluster-file.ts';
+import type { Daemon } from './host.ts';
 import { Operator } from './operator.ts';
+import { shellOn } from './shell.ts';
 import { join } from './steps.ts';
 
 const FILE = `networks:
@@ -66,46 +71,121 @@ await t.test('the file is applied once, and every administrator then finds no di
   test.equal(onB.writes, 0);
 });
 
-await t.test('what only the cluster has is reported, and stays without --prune', async (test) => {
+await t.test('what the file omits is closed, and protections stay without --prune', async (test) => {
   const { user, a, onA } = await start(test);
   await onA.apply(FILE);
   await user.ask(a, networksApi.update, { guard: 'strict', mesh: true, allowOut: ['internet:443'] }, 'prod');
+  await user.ask(a, networksApi.update, { guard: 'off', routed: true, discovery: 'all' }, 'lab');
   await user.ask(a, portsApi.publish, portOf(15_432, 'prod'), 'db');
   await user.ask(a, networksApi.create, { name: 'test', subnets: ['10.91.0.0/24'] });
+  await user.ask(a, portsApi.publish, portOf(8080, 'test'), 'other');
   const bare = 'networks: { prod: {}, lab: }';
-  const extras = [
-    'prod: option mesh: true',
+  const closed = [
+    '- prod: option mesh: true',
+    '- prod: overlayd.allow of site: outside:80',
+    '- prod: port of site: 8443:80',
+    '- prod: port of db: 15432:80',
+    '- lab: option routed: true',
+    '- lab: option guard: off',
+    '- lab: option discovery: all',
+  ];
+  const protections = [
     'prod: option policy: deny',
     'prod: option guard: strict',
     'prod: overlayd.allow-out of *: *, internet:443',
-    'prod: overlayd.allow of site: outside:80',
-    'prod: port of site: 8443:80',
-    'prod: port of db: 15432:80',
     'test: network: subnet 10.91.0.0/24',
   ];
+  const kept = protections.map((line) => `? ${line} (not in the file)`);
 
   const before = await onA.export();
-  const kept = await onA.apply(bare);
-  test.equal(kept.status, 0);
-  test.strictSame(
-    linesOf(kept),
-    extras.map((line) => `? ${line} (not in the file)`),
-  );
+  test.strictSame(linesOf(await onA.apply(bare, '--dry-run')).sort(), [...closed, ...kept].sort());
   test.equal(await onA.export(), before);
+
+  const result = await onA.apply(bare);
+  test.equal(result.status, 0);
+  test.strictSame(linesOf(result).sort(), [...closed, ...kept].sort());
+  test.strictSame(
+    (await user.ask(a, portsApi.published)).map(({ network }) => network),
+    ['test'],
+  );
+  test.strictSame(linesOf(await onA.apply(bare, '--dry-run')), kept);
   const dryRun = await onA.apply(bare, '--dry-run', '--json');
   test.match([dryRun.status, JSON.parse(dryRun.stdout).changed], [1, false]);
 
+  await onA.apply(FILE);
   const changed = await onA.apply(FILE.replace('outside:80', 'web:80').replace('8443:80', '8443:81'));
   test.match(changed.stdout, '~ prod: overlayd.allow of site: +web:80 -outside:80\n');
   test.match(changed.stdout, '- prod: port of site: 8443:80\n+ prod: port of site: 8443:81\n');
-  test.equal(await onA.export(), before.replace('outside:80', 'web:80').replace('8443:80', '8443:81'));
 
-  await onA.apply(FILE);
+  await onA.apply(bare);
   test.strictSame(
     linesOf(await onA.apply(bare, '--prune')),
-    extras.map((line) => `- ${line}`),
+    protections.map((line) => `- ${line}`),
   );
   test.match(await onA.apply(bare, '--dry-run'), MATCHES);
+});
+
+await t.test('an omitted list stays only if it may be all that restricts a container', async (test) => {
+  const { onA } = await start(test);
+  const fileOf = (...rules: string[]): string =>
+    `networks: { red: { options: { policy: labels }, rules: { ${rules.join()} } } }`;
+  const forAll = "'*': { labels: [overlayd.allow-out=*] }";
+  const web = 'web: { labels: [overlayd.allow-out=internet, overlayd.groups=clients] }';
+  await onA.apply(fileOf(forAll, web, 'db: { labels: [overlayd.allow=clients] }'));
+
+  test.strictSame(linesOf(await onA.apply(fileOf(forAll))), [
+    '? red: overlayd.allow of db: clients (not in the file)',
+    '- red: overlayd.allow-out of web: internet',
+    '- red: overlayd.groups of web: clients',
+  ]);
+});
+
+await t.test('rules need a policy mode, which may be off', async (test) => {
+  const { user, a, b, onA } = await start(test);
+  const shell = await shellOn(test, user, a);
+  const entries = [{ name: 'db', allow: ['web:80'] }];
+  const code = 'OVL_NO_POLICY_MODE';
+  const store = () => user.ask(a, rulesApi.apply, { entries }, 'red');
+  const failureOf = (request: (daemon: Daemon) => Promise<unknown>) =>
+    user.on(a, (daemon) => request(daemon).catch((error: unknown) => error)) as Promise<OverlaydError>;
+  await user.ask(a, networksApi.create, { name: 'red' });
+
+  const creation = { network: { name: 'blue' }, entries };
+  test.match(await failureOf((daemon) => daemon.api(definitionsApi.create, creation)), { code });
+  const dryRun = { entries, dryRun: true };
+  test.match(await failureOf((daemon) => daemon.api(rulesApi.apply, dryRun, 'red')), { code });
+  test.match(await shell('update red --policy default --allow-out host:80'), { status: 2 });
+  const refusal = await failureOf((daemon) => daemon.api(rulesApi.apply, { entries }, 'red'));
+  test.match(refusal, { code });
+  test.strictSame((await user.ask(a, rulesApi.show, undefined, 'red')).entries, []);
+
+  const follow = (text: string) => shell(commandsIn(text)[0]!.command.replace('overlayd networks ', ''));
+  await follow(refusal.hint!);
+  test.match(await store(), { mode: 'labels', changed: true });
+
+  const findings = async () => {
+    await user.wait(3);
+    return user.on(b, ({ rules }) => rules.findings());
+  };
+  await shell('update red --policy off');
+  test.match(await store(), { mode: 'off' });
+  test.strictSame(await findings(), []);
+
+  await shell('update red --policy default');
+  const [finding] = await findings();
+  test.match(finding, { severity: 'error', what: /stored rules of network "red" are ignored/ });
+  await follow(finding!.cure!);
+  test.strictSame(await findings(), []);
+
+  const fileOf = (name: string, options = '') =>
+    `networks: { ${name}: { options: { ${options} }, rules: { db: { labels: [overlayd.allow=web:80] } } } }`;
+  test.match(await onA.apply(fileOf('red'), '--prune'), { status: 2, stderr: /Add "policy: labels"/ });
+  test.equal((await onA.apply(fileOf('red'))).status, 0, 'the network keeps its mode');
+  for (const mode of ['off', 'labels']) {
+    await user.ask(a, networksApi.create, { name: `to-${mode}` });
+    for (const name of [`to-${mode}`, `new-${mode}`])
+      test.match(await onA.apply(fileOf(name, `policy: ${mode}`)), { status: 0 }, name);
+  }
 });
 
 await t.test('a refusal names its line, and no other part of the file is applied', async (test) => {
@@ -114,8 +194,8 @@ await t.test('a refusal names its line, and no other part of the file is applied
     red: { subnet: 10.90.0.0/20, vni: 77, mtu: 1450, encrypted: false, labels: { team: web }, publish: { site: '8443:80' } }
     vault: { encrypted: true, internal: true }
     shared: {}
-    left: { encrypted: false, options: { routed: true } }
-    right: { encrypted: false, options: { routed: true } }
+    left: { subnet: 10.92.0.0/20, encrypted: false, options: { routed: true } }
+    right: { subnet: 10.90.0.0/16, encrypted: false, options: { routed: true } }
     direct: { options: { masquerade: false, guard: 'off' } }`);
   await user.wait(3);
   await user.ask(b, networksApi.attach, {}, 'shared');
@@ -139,12 +219,18 @@ await t.test('a refusal names its line, and no other part of the file is applied
     ['blue: { options: { egress-via: internet@bb } }', /knows no member "bb" \(did you mean "b"/],
     ['red: { options: { egress-via: internet@c } }', /knows no member "c"/],
     ['shared: { options: { policy: deny } }', /it has a shared TAP on b/],
-    ['direct: { options: { policy: deny } }', /cannot have both policy=deny and guard=off/],
+    ["direct: { options: { policy: deny, guard: 'off' } }", /cannot have both policy=deny and guard=off/],
     ['vault: { options: { mesh: true } }', /the option "mesh" needs the hosts as the gateway/],
     ["vault: { publish: { db: '5432:5432' } }", /a mesh port needs the hosts as the gateway/],
     ["blue: { internal: true, publish: { db: '1:1' } }", /network "blue" is internal/],
     ["blue: { publish: { shop: '8443:80' } }", /published for "site" on network "red"/],
-    ['left: { encrypted: true }', /Add "routed: true" or "routed: false"/],
+    ['red: { rules: { db: { labels: [overlayd.allow=web] } } }', /"red" would have rules but no policy mode/],
+    ['blue: { rules: { db: { labels: [overlayd.allow=web] } } }', /"blue" would have rules but no policy/],
+    [
+      'blue: { subnet: 10.92.4.0/24, encrypted: false, options: { routed: true } }',
+      /the routed networks "blue" \(10.92.4.0\/24\) and "left" \(10.92.0.0\/20\) overlap/,
+    ],
+    ['red: { options: { routed: true } }', /"red" \(10.90.0.0\/20\) and "right" \(10.90.0.0\/16\) overlap/],
     [
       'left: { encrypted: true, options: { routed: true } }',
       /no route to the unencrypted routed networks right/,
@@ -195,7 +281,7 @@ await t.test('a port and a VNI move to the network that replaces a pruned one', 
 await t.test('a new network keeps what it inherits, unless the run prunes', async (test) => {
   const { user, a, onA } = await start(test);
   const guarded = `networks:
-    red: { options: { policy: deny, guard: strict }, rules: { db: { labels: { overlayd.allow: 'api:5432' } } } }`;
+    red: { options: { policy: deny, guard: strict }, rules: { db: { labels: { overlayd.allow-out: 'api:5432' } } } }`;
   const recreate = async (text: string, ...flags: '--prune'[]) => {
     await onA.apply(guarded);
     await user.ask(a, networksApi.remove, undefined, 'red');
@@ -204,7 +290,7 @@ await t.test('a new network keeps what it inherits, unless the run prunes', asyn
   const inherited = [
     'red: option policy: deny',
     'red: option guard: strict',
-    'red: overlayd.allow of db: api:5432',
+    'red: overlayd.allow-out of db: api:5432',
   ];
 
   test.strictSame(
@@ -308,6 +394,7 @@ await t.test('an export rebuilds an equal cluster, with each value of each optio
     { name: 'shop/db', allow: [], groups: ['watched'] },
     { name: 'on', allowOut: ['[2001:db8::/32]:22'] },
   ];
+  await user.ask(a, networksApi.update, { policy: 'off' }, '007');
   await user.ask(a, rulesApi.apply, { entries }, '007');
   const range = Array.from(
     { length: 300 },

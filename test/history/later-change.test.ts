@@ -77,7 +77,10 @@ const invitation = await operator.ask(a, clusterApi.invite, { worker: true, allo
 await join(operator.world, worker, invitation.token);
 await operator.wait(3);
 worker.kill();
-await operator.ask(a, networksApi.create, { name: 'red', labels: { 'overlayd.mesh': 'true' } });
+await operator.ask(a, networksApi.create, {
+  name: 'red',
+  labels: { 'overlayd.mesh': 'true', 'overlayd.policy': 'off' },
+});
 await operator.ask(a, networksApi.create, { name: 'blue' });
 await operator.run(a);
 await operator.wait(3);

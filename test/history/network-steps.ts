@@ -69,20 +69,27 @@ export const NETWORK_STEPS = {
     return result instanceof Refusal ? result : undefined;
   },
 
-  /** `rules HOST NETWORK [PORT]` lets all containers accept only this port, or removes the stored rules. */
+  /**
+   * `rules HOST NETWORK [PORT]` lets all containers accept only this port, or removes the stored rules. Like
+   * `overlayd apply`, this step and the next may store rules before the network has a mode.
+   */
   rules(context, name, port) {
     const rule = port === undefined ? '' : `host:${port}`;
     return change(context, storedRules(context, name, { rule, list: '', entry: '' }), ({ ruleCommands }) =>
       rule === ''
         ? ruleCommands.remove(name, false)
-        : ruleCommands.apply(name, { entries: [{ name: 'db', allow: [rule] }] }),
+        : ruleCommands.apply(name, { entries: [{ name: 'db', allow: [rule] }], beforeMode: true }),
     );
   },
 
   /** `project HOST NETWORK` stores the entry of another project, beside the rules that the host has. */
   project(context, name) {
     return change(context, storedRules(context, name, { entry: PROJECT_ENTRY }), ({ ruleCommands }) =>
-      ruleCommands.apply(name, { project: 'zoo', entries: [{ name: PROJECT_ENTRY, allow: [] }] }),
+      ruleCommands.apply(name, {
+        project: 'zoo',
+        entries: [{ name: PROJECT_ENTRY, allow: [] }],
+        beforeMode: true,
+      }),
     );
   },
 

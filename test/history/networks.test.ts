@@ -193,7 +193,6 @@ await t.test('a network is confined by one request, or stays as it was', async (
   const refused = {
     'is not a port': { allowOut: ['host:http'] },
     'names a container': { allowOut: ['git.example.com:443'] },
-    'mode off': { allowOut, labels: { 'overlayd.policy': 'off' } },
     'guard=off': { allowOut, labels: { 'overlayd.guard': 'off' } },
     'is not in subnet': { allowOut, subnets: ['10.60.0.0/24'], gateways: ['10.61.0.1'] },
   };

@@ -117,7 +117,11 @@ async function scene(test: Test, isWorker: boolean) {
     return host;
   };
   for (const [i, name] of ['red', 'blue'].entries()) {
-    await operator.ask(a, networksApi.create, { name, subnets: [`10.6${i}.0.0/24`] });
+    await operator.ask(a, networksApi.create, {
+      name,
+      subnets: [`10.6${i}.0.0/24`],
+      labels: { 'overlayd.policy': 'off' },
+    });
     a.machine.namespaces.add(`/run/netns/${name}`);
     await operator.ask(a, attachmentsApi.add, {
       runtime: 'test',

@@ -29,9 +29,10 @@ class Roles extends Operator {
     const user = new Roles(test);
     const a = await user.add('a');
     const b = networks ? await user.admit(user.machine('b'), a, networks) : await user.add('b', a);
-    // Some tests encrypt the networks.
+    // Some tests encrypt the networks, or store rules.
+    const labels = { 'overlayd.policy': 'off' };
     for (const network of [RED, BLUE])
-      await user.ask(a, networksApi.create, { ...network, encrypted: false });
+      await user.ask(a, networksApi.create, { ...network, encrypted: false, labels });
     await user.wait(15);
     return { user, a, b };
   }

@@ -279,12 +279,15 @@ const isPublished = serviceHas('web', ({ ports = [] }) => ports.length > 0);
 const PORTS = { ...named('web'), body: { ports: [{ protocol: 'tcp' as const, hostPort: 8080, port: 80 }] } };
 const MACHINE = { ...named('legacy'), body: { address: '10.42.1.2' } };
 
+/** Stored rules need a policy mode. */
+const BLUE = { name: 'blue', labels: { 'overlayd.policy': 'off' } };
+
 export const NETWORKS: readonly Decision[] = [
   {
     command: 'networks create',
     route: networksApi.create,
     prepare: addWitnesses,
-    run: (api) => api.ask(networksApi.create, { body: { name: 'blue' } }),
+    run: (api) => api.ask(networksApi.create, { body: BLUE }),
     holds: hasNetwork,
   },
   {
@@ -405,7 +408,7 @@ export const NETWORKS: readonly Decision[] = [
     route: definitionsApi.create,
     run: (api) =>
       api.ask(definitionsApi.create, {
-        body: { network: { name: 'blue' }, entries: [{ name: 'db', allow: [] }] },
+        body: { network: BLUE, entries: [{ name: 'db', allow: [] }] },
       }),
     holds: async (api, bed) => (await hasNetwork(api, bed)) && hasRules(api, bed),
   },

@@ -15,7 +15,7 @@ const SERVER = `require('http').createServer((request, response) => response.end
 dockerTest('the first packets of allowed jobs', async (t) => {
   const hosts = await DriverHosts.start(t, { hosts: 2 });
   const api = apiOf(hosts.daemon(0));
-  await hosts.createNetwork('blue');
+  await hosts.createNetwork('blue', ['--opt=policy=off']);
   await hosts
     .engine(0)
     .docker(

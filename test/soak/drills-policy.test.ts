@@ -81,6 +81,20 @@ netnsTest('network policy', ['sysctl', 'iptables'], async (t) => {
     });
   });
 
+  await t.test('a network has stored rules, and no mode', async (t) => {
+    writeFileSync(FILE, 'services:\n  plain-db:\n    labels:\n      overlayd.allow: plain-app:80\n');
+    await a.type(`overlayd networks create plain --policy off && overlayd policy apply plain ${FILE}`);
+    const { reaches } = await pair('plain');
+    await runDrill(t, {
+      ...hosts,
+      check: 'policy',
+      what: /stored rules of network "plain" are ignored/,
+      mishap: () => a.type('overlayd networks update plain --policy default'),
+      works: async () => (await reaches(80)) && !(await reaches(81)),
+      follow: (fix) => fix.type(/--policy labels/),
+    });
+  });
+
   await t.test('stored rules', async (t) => {
     await a.type('overlayd networks create blue --opt policy=deny');
     writeFileSync(FILE, 'services:\n  blue-db:\n    labels:\n      overlayd.allow: blue-app:80\n');

@@ -10,6 +10,8 @@ import {
   quote,
 } from '../../../proto/policy/rules.ts';
 import type { RuleEntry, StoredRules } from '../../../proto/policy/stored-rules.ts';
+import { DEFAULT_WORD } from '../../overlay/networks/options.ts';
+import type { NetworkUpdate } from '../../overlay/networks/options.ts';
 import type { NetworkSummary } from '../../overlay/networks/schemas.ts';
 import type { KeptRules } from '../../overlay/policy/rule-store.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
@@ -64,12 +66,16 @@ export function withList(entries: readonly RuleEntry[], list: readonly string[])
  * The mode to store with a list, or undefined if the present one stays. `wanted` is the mode that the
  * request names. Throws OverlaydError.
  */
-export function modeForList(wanted: PolicyMode | undefined, present: PolicyMode): PolicyMode | undefined {
-  if (wanted === 'off') {
-    throw new OverlaydError('OVL_POLICY_OBSTACLE', 'the policy mode off would ignore the outbound list', {
-      hint: 'Omit the mode, or use the mode audit to only log what the list would deny.',
-      exitCode: 2,
-    });
+export function modeForList(wanted: NetworkUpdate['policy'], present: PolicyMode): PolicyMode | undefined {
+  if (wanted === DEFAULT_WORD) {
+    throw new OverlaydError(
+      'OVL_NO_POLICY_MODE',
+      'a network without a policy mode would ignore the outbound list',
+      {
+        hint: 'Omit the mode, or use the mode audit to only log what the list would deny.',
+        exitCode: 2,
+      },
+    );
   }
 
   if (wanted !== undefined) return wanted;

@@ -20,7 +20,6 @@ const SHOWN_MAX = 10;
 /** `all` has the running containers of the network. */
 export function ruleWarnings(
   network: string,
-  mode: string,
   entries: readonly RuleEntry[],
   all: readonly ContainerPolicy[],
   matches: Matches,
@@ -57,7 +56,6 @@ export function ruleWarnings(
     DIRECTIONS.some((direction) => judge.listsOf(each)[direction]?.some(({ isSurplus }) => isSurplus)),
   );
   const warnings = [
-    mode === 'off' && modeOffWarning(network),
     unused.length > 0 && `no running container has the policy name ${withNearest(unused)}.`,
     unmatched.length > 0 && `no running container matches the peer ${withNearest(unmatched)}.${dnsAdvice}`,
     shared.length > 0 &&
@@ -68,10 +66,6 @@ export function ruleWarnings(
       `${listed(full.map(({ name }) => name))} would have more than ${RULES_MAX} rules, and the last stored ones match nothing.`,
   ];
   return warnings.filter((warning) => warning !== false);
-}
-
-export function modeOffWarning(network: string): string {
-  return `network "${network}" has the policy mode off, so it ignores the rules. Run "overlayd networks update ${network} --policy audit".`;
 }
 
 /** The names in the entry's rules, as `NAME` or `NAME@NETWORK`. */

@@ -227,6 +227,10 @@ export const rulesRequestSchema = z.strictObject({
     .describe(
       'The period of the suggestion from which the entries come. Its flows that they deny count as declined. The default is all logged flows of the containers that have an entry',
     ),
+  beforeMode: z
+    .boolean()
+    .optional()
+    .describe('The caller sets the policy mode next. Otherwise a network without a mode refuses entries'),
   dryRun: z.boolean().optional(),
 });
 

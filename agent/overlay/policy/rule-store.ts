@@ -26,6 +26,7 @@ import { StateFile } from '../../platform/store/state-file.ts';
 import type { Gossip } from '../../cluster/gossip/gossip.ts';
 import type { NetworkDefinitions } from '../networks/definitions/definitions.ts';
 import { RecordTimer } from '../networks/record-timer.ts';
+import { ignoredRulesFinding } from './missing-mode.ts';
 import { PreviousRules } from './previous-rules.ts';
 import { RULES_FILE } from './rule-files.ts';
 
@@ -130,11 +131,13 @@ export class KeptRules {
 
   findings(): Finding[] {
     const gaps = Array.from(this.#marks.keys(), (name) => [name, this.gapOf(name)] as const);
+    const networks = this.#definitions.all();
     return limited([
       ...gaps.flatMap(([name, gap]) =>
         gap === 'missing' || gap === 'outdated' ? gapFinding(name, gap) : [],
       ),
-      ...this.#definitions.all().flatMap(({ name }) => parseFindings(this.get(name))),
+      ...networks.flatMap(({ name }) => parseFindings(this.get(name))),
+      ...networks.flatMap((network) => ignoredRulesFinding(network, this.get(network.name)?.entries ?? [])),
     ]);
   }
 

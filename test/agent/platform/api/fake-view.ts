@@ -148,7 +148,14 @@ export function routesOf(view: FakeView, flows = fakeFlows([])): Route[] {
     ...statusRoutes(view),
     ...networkRoutes(networks),
     route(definitionsApi.list, () => [
-      { ...SETTINGS, id: '1', origin: 'command' as const, chosen: [], hasConflict: false },
+      {
+        ...SETTINGS,
+        id: '1',
+        origin: 'command' as const,
+        chosen: [],
+        hasConflict: false,
+        isOverlapped: false,
+      },
     ]),
     route(definitionsApi.create, () => knownNetwork(networks, 'overlay')),
     route(definitionsApi.previewCreation, () => SETTINGS),
