@@ -1,4 +1,5 @@
-/** Warns of the differences between what a project needs and what the cluster has now. */
+/** Compares what a project needs with what the cluster has now. Only a missing protection is an error. */
+import { OverlaydError } from '../platform/base/errors.ts';
 import { listedHosts } from '../platform/base/findings/limits.ts';
 import { printable } from '../platform/cli/output.ts';
 import { didYouMean } from '../platform/config/nearest.ts';
@@ -65,19 +66,39 @@ function networkWarnings(network: ProjectNetwork, deployment: Deployment): strin
   return [...settingWarnings(network, found), ...dockerWarning(name, found)];
 }
 
-/** Compose ignores the settings of an external network. */
+/**
+ * Throws OverlaydError if a network of the cluster lacks a protection that the file gives it. Compose ignores
+ * the settings of an external network.
+ */
+export function refuseUnprotected({ networks, existing }: Deployment): void {
+  for (const network of networks.filter(({ kind }) => kind !== 'created')) {
+    const { name, encrypted, internal } = specOf(network);
+    const found = existing.get(name);
+    const refusal = (state: string, hint: string): OverlaydError =>
+      new OverlaydError(
+        'OVL_NETWORK_DIFFERS',
+        `network "${name}" is not ${state}, unlike in the Compose file`,
+        {
+          hint: `${hint} The override was not written.`,
+        },
+      );
+
+    if (found === undefined) continue;
+    if (internal === true && found.internal !== true) throw refusal('internal', recreation(name));
+    if (encrypted === true && !found.encrypted) throw refusal('encrypted', `Run ${encryptCommand(name)}.`);
+  }
+}
+
+function recreation(name: string): string {
+  return `To change that, remove it with "overlayd networks rm ${name}", and run this command again.`;
+}
+
 function settingWarnings(network: ProjectNetwork, found: ClusterNetwork): string[] {
-  const { name, encrypted, internal, subnet } = specOf(network);
-  const recreate = `To change that, remove it with "overlayd networks rm ${name}", and run this command again.`;
+  const { name, encrypted, subnet } = specOf(network);
+  const recreate = recreation(name);
   const warnings: string[] = [];
-  if (encrypted === true && !found.encrypted)
-    warnings.push(
-      `network "${name}" is not encrypted, unlike in the Compose file. Run ${encryptCommand(name)}.`,
-    );
   if (encrypted === false && found.encrypted)
     warnings.push(`network "${name}" is encrypted, unlike in the Compose file. ${recreate}`);
-  if (internal === true && found.internal !== true)
-    warnings.push(`network "${name}" is not internal, unlike in the Compose file. ${recreate}`);
   if (subnet !== undefined && subnet !== found.subnet)
     warnings.push(`network "${name}" does not have the subnet ${subnet} of the Compose file. ${recreate}`);
   return warnings;

@@ -8,7 +8,7 @@
 import type { ApiClient } from '../platform/api/client.ts';
 import { OverlaydError } from '../platform/base/errors.ts';
 import { quoted } from '../platform/base/shell.ts';
-import { clusterWarnings, creationOf } from './cluster-warnings.ts';
+import { clusterWarnings, creationOf, refuseUnprotected } from './cluster-warnings.ts';
 import type { Deployment } from './cluster-warnings.ts';
 import { askCluster, askNetworks } from './cluster.ts';
 import { STANDARD_INPUT, checkListed, findFiles, listAdvice, reading } from './files.ts';
@@ -69,6 +69,7 @@ export async function generateOverride(
   const networks = projectNetworks(project, request.network);
   const existing = await askNetworks(client, cluster, networks);
   const deployment = { projectName: project.name, services, networks, cluster, existing };
+  refuseUnprotected(deployment);
 
   const host = cluster.self.name;
   const text = overrideText({ host, services, networks, projectName, command: ownCommand(request) });

@@ -371,11 +371,15 @@ networks:
     });
 
     shell.save('compose.yaml', stack("driver_opts: { encrypted: '' }"));
-    await shell.must(printed((await generate(shell)).warnings.join(), /not encrypted.*"(overlayd .*?)"/));
+    await shell.must(
+      printed(await refusal(t, shell, 'OVL_NETWORK_DIFFERS'), /not encrypted[^]*?"(overlayd .*?)"/),
+    );
     t.strictSame((await generate(shell)).warnings, []);
 
     shell.save('compose.yaml', stack("internal: true, driver_opts: { encrypted: '' }"));
-    await shell.must(printed((await generate(shell)).warnings.join(), /not internal.*"(overlayd .*?)"/));
+    await shell.must(
+      printed(await refusal(t, shell, 'OVL_NETWORK_DIFFERS'), /not internal[^]*?"(overlayd .*?)"/),
+    );
     await create();
     t.match(await first.json('networks', 'inspect', 'shop_back'), { internal: true, encrypted: true });
     t.strictSame((await generate(shell)).warnings, []);

@@ -1,6 +1,7 @@
 /** The differences between a project and the cluster. The tests with real daemons follow the fixes. */
 import tap from 'tap';
-import { clusterWarnings } from '../../../agent/compose/cluster-warnings.ts';
+import { clusterWarnings, refuseUnprotected } from '../../../agent/compose/cluster-warnings.ts';
+import type { Deployment } from '../../../agent/compose/cluster-warnings.ts';
 import type { ClusterHost, ClusterNetwork } from '../../../agent/compose/cluster.ts';
 import { on, placed } from './projects.ts';
 import type { Services } from './projects.ts';
@@ -12,14 +13,18 @@ interface Situation {
   readonly b?: Partial<ClusterHost>;
 }
 
-function warningsOf(definitions: Services, { top, shop, b }: Situation = {}): string {
+function deploymentOf(definitions: Services, { top, shop, b }: Situation): Deployment {
   const self = { name: 'a', isDown: false };
-  return clusterWarnings({
+  return {
     ...placed(definitions, top),
     projectName: 'shop',
     cluster: { self, hosts: [self, { name: 'b', isDown: false, ...b }], networkNames: ['shop'] },
     existing: new Map([['shop', { encrypted: false, subnet: '10.1.0.0/20', services: [], ...shop }]]),
-  }).join('\n');
+  };
+}
+
+function warningsOf(definitions: Services, situation: Situation = {}): string {
+  return clusterWarnings(deploymentOf(definitions, situation)).join('\n');
 }
 
 const DB = { db: on('a') };
@@ -40,6 +45,19 @@ void tap.test('networks', async (t) => {
     'the name is taken',
   );
   t.equal(warningsOf(DB, { shop: { docker: { ...docker, pending: true } } }), '');
+});
+
+void tap.test('a network that lacks a protection of the file is refused', async (t) => {
+  const checking = (settings: object, shop: Partial<ClusterNetwork>) => (): void =>
+    refuseUnprotected(
+      deploymentOf(DB, { top: { networks: { default: { name: 'shop', ...settings } } }, shop }),
+    );
+  const encrypted = { driver_opts: { encrypted: '' } };
+
+  t.throws(checking({ internal: true }, {}), { message: /"shop" is not internal/ });
+  t.throws(checking(encrypted, {}), { message: /"shop" is not encrypted/ });
+  t.doesNotThrow(checking({ internal: true, ...encrypted }, { internal: true, encrypted: true }));
+  t.doesNotThrow(checking({}, { internal: true, encrypted: true }));
 });
 
 void tap.test('only the hosts of the project matter', async (t) => {
