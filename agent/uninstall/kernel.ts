@@ -11,6 +11,7 @@ import { syncBypassRules } from '../overlay/gateway/bypass-rules.ts';
 import { Firewall } from '../overlay/gateway/firewall.ts';
 import { IpForwarding } from '../overlay/gateway/isolation/forwarding.ts';
 import { isolationTable } from '../overlay/gateway/isolation/table.ts';
+import { clientTable } from '../overlay/gateway/client-table.ts';
 import { meshTable } from '../overlay/gateway/mesh-table.ts';
 import { variantsWithOwnChains } from '../overlay/gateway/variants.ts';
 import { isHostEnd } from '../platform/io/tap/endpoint-veth.ts';
@@ -73,6 +74,7 @@ export async function clearKernel(stateDir?: string): Promise<string[]> {
     );
     await attempt(`the IPv${family} firewall of overlayd`, () => removeChains(family));
     await attempt(`the IPv${family} nftables table "overlayd-mesh"`, () => meshTable(family).remove());
+    await attempt(`the IPv${family} nftables table "overlayd-clients"`, () => clientTable(family).remove());
   }
   if (stateDir !== undefined)
     await attempt('IP forwarding', () => new IpForwarding(stateDir).release(listLinks()));

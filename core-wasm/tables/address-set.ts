@@ -34,8 +34,10 @@ export const OWNER_EXCEPTION: u32 = 1;
 export const OWNER_ANY: u32 = 2;
 /** The member is a container on this host. */
 export const OWNER_LOCAL: u32 = 3;
-/** The member is a container on the peer whose index is added to this value. */
-export const OWNER_PEER: u32 = 4;
+/** The member is an address of this host, whose packets come through the host link. */
+export const OWNER_HOST_LINK: u32 = 4;
+/** The member is the peer whose index is added to this value, or a container on it. */
+export const OWNER_PEER: u32 = 5;
 
 const MEMBERS: usize = 32;
 const KEY: usize = 16;

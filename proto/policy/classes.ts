@@ -19,6 +19,11 @@ export interface ClassFacts extends HostSurroundings {
 }
 
 export const EVERYTHING = ['0.0.0.0/0', '::/0'];
+/**
+ * A host gives these addresses to the clients of its ports that cannot keep their own, and are not its own
+ * programs. They belong to `outside`, and to no other class. Neither is in a range of virtual IPs.
+ */
+export const STAND_INS = { 4: '169.254.77.4', 6: 'fd8e:6f76:6c65::4' } as const;
 const NO_LANS: readonly string[] = [];
 
 const member = (prefix: string): SetMember => ({ prefix });
@@ -52,8 +57,7 @@ export function classMembers(kind: 'host' | 'outside' | 'internet', facts: Class
 
 /**
  * THIS_HOST: the addresses from which this host's own processes connect. They use the host link's address
- * only for a family of which the host has no other. Clients that this host masquerades have the same
- * addresses.
+ * only for a family of which the host has no other.
  */
 export function thisHostMembers(
   own: readonly string[],

@@ -6,6 +6,7 @@ import { portsApi } from '../../agent/overlay/ports/api.ts';
 import type { OpenPort } from '../../agent/overlay/ports/api.ts';
 import type { Finished } from '../../agent/demo/process.ts';
 import { until } from '../../agent/demo/process.ts';
+import { STAND_INS } from '../../proto/policy/classes.ts';
 import { NumberStream } from '../netns/traffic.ts';
 import { DriverHosts, dockerTest } from './driver-hosts.ts';
 import { IMAGE } from './engine.ts';
@@ -85,6 +86,17 @@ dockerTest('who gets in by a published port, and as whom', async (t) => {
           `${by}: container ${from.name} to ${address}`,
         );
   }
+
+  await hosts.createNetwork('strict', ['--subnet', '10.57.0.0/16'], ['--opt', 'policy=labels']);
+  await engine.docker('network', 'create', 'plain');
+  const args = ['-p', '8082:81', '--label', 'overlayd.allow=outside:81'];
+  await serve(await engine.run('guarded', 'strict', { args }), 81);
+  for (const from of [other, await engine.run('bridged', 'plain')])
+    await until(
+      `${from.name} does not pass as the host on a network with a mode`,
+      30_000,
+      async () => (await seenByTcp(from, host.ipv4, 8082, 2_500)) === STAND_INS[4],
+    );
 
   const taken = await engine.tryDocker('run', '-d', '--network', 'blue', '-p', '8080:80', IMAGE);
   t.match(taken.stderr, /Bind for 0\.0\.0\.0:8080 failed: port is already allocated/);

@@ -100,7 +100,7 @@ export async function checkSourceAddresses(
     ['pod to hostNetwork pod', client, direct(host), host, first.ipv4],
     ['Node to ClusterIP, same Node', first.probe, at(services.near), near, aNode],
     ['Node to ClusterIP, other Node', first.probe, at(services.far), far, aNode],
-    ['outside to NodePort, same Node', outside, nodePort(first.ipv4, services.near), near, aNode],
+    ['outside to NodePort, same Node', outside, nodePort(first.ipv4, services.near), near, outsideHost.ipv4],
     ['outside to NodePort, other Node', outside, nodePort(first.ipv4, services.far), far, aNode],
     [
       'outside to NodePort, policy Local',

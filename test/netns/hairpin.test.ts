@@ -2,6 +2,7 @@
  * Hairpin flows and port collisions with real daemons. DNAT rules stand in for kube-proxy, and attached
  * namespaces for pods.
  */
+import { STAND_INS } from '../../proto/policy/classes.ts';
 import { fileURLToPath } from 'node:url';
 import tap from 'tap';
 import type { Test } from 'tap';
@@ -177,8 +178,8 @@ async function check(t: Test, fastPath: 'on' | 'off'): Promise<void> {
   );
   t.same(
     await seenAs(client.place, [{ host: h1.ipv4, port: 8080 }]),
-    [h1.ipv4],
-    'a published port is still masqueraded',
+    [STAND_INS[4]],
+    'a published port still changes the source',
   );
   t.match(
     await overlayd(explanation),

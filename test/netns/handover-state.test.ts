@@ -123,6 +123,7 @@ for (const fastPath of withSoak(['on'], ['off']))
     const fallbacks = fastPath === 'on' ? [/overlayd-tc.* fwd to/, /overlayd-tc.* "overlayd-vx"/] : [];
     const before = await settledState(host, [
       /overlayd-mesh/,
+      /overlayd-clients/,
       /ip6 overlayd-dns/,
       /rule: 99:/,
       /OVERLAYD-SOURCE/,

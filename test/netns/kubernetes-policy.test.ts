@@ -7,6 +7,7 @@ import type { Test } from 'tap';
 import type { Container, Daemon, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import { doctorApi } from '../../agent/inspect/doctor/api.ts';
+import { STAND_INS } from '../../proto/policy/classes.ts';
 import { podObject, serviceObject, sliceObject, uidOf } from '../agent/runtimes/kubernetes/policy-objects.ts';
 import type { TestPod } from '../agent/runtimes/kubernetes/policy-objects.ts';
 import { CONTAINER_PORTS, POD_PORTS, SERVICE_PORT_OFFSET, probeMatrix } from '../kubernetes/policy-matrix.ts';
@@ -164,24 +165,36 @@ async function checkNodeTraffic(t: Test, cluster: Cluster, db: Pod, web: Pod, ap
   await own!.reach({ to: db.ip, port: 81 });
   t.equal(await other!.ask({ to: db.ip, port: 81 }), undefined, "the pod's own node passes, and no other");
 
-  const { ipv4 } = cluster.daemons[0]!.host;
+  const { host } = cluster.daemons[0]!;
+  const { ipv4 } = host;
   const ports = [{ port: 80, nodePort: NODE_PORT }];
   const { server } = cluster.nodes;
   server.put('services', serviceObject('shop', 'public', { clusterIPs: ['10.96.1.2'], ports }));
   server.put('endpointslices', sliceObject('shop', 'public', ports, [api.ip]));
+  const backends = [`${api.ip}:80`, `${db.ip}:81`, `${web.ip}:80`];
   await cluster.addNatRules([
-    `-A PREROUTING -d ${ipv4} -p tcp --dport ${NODE_PORT} -j DNAT --to-destination ${api.ip}:80`,
-    `-I POSTROUTING -p tcp -m conntrack --ctorigdstport ${NODE_PORT} -j MASQUERADE`,
+    `-A PREROUTING -d ${ipv4} -p tcp --dport ${NODE_PORT}:${NODE_PORT + 2} -j MARK --or-mark 0x4000`,
+    ...backends.map(
+      (to, i) => `-A PREROUTING -d ${ipv4} -p tcp --dport ${NODE_PORT + i} -j DNAT --to-destination ${to}`,
+    ),
+    '-I POSTROUTING -m mark --mark 0x4000/0x4000 -j MASQUERADE',
   ]);
   const nodePort = { to: ipv4, port: NODE_PORT };
   await web.probe.reach(nodePort, 'api');
+
+  const outsideHost = host.testbed.addHost();
+  const outside = Probe.start(outsideHost);
+  const [toIsolated, toOpen] = [1, 2].map((i) => ({ to: ipv4, port: NODE_PORT + i }));
+  t.equal((await outside.reach(toOpen!, 'web')).client, outsideHost.ipv4, 'a local pod sees the real client');
+  t.equal((await db.probe.reach(toOpen!, 'web')).client, STAND_INS[4], 'but not that of a pod');
+  t.equal((await db.probe.reach(toIsolated!, 'db')).client, ipv4, 'an isolated pod reaches itself');
+  t.strictSame(
+    await Promise.all([outside, api.probe].map((client) => client.ask(toIsolated!))),
+    [undefined, undefined],
+    "the clients of a NodePort do not pass as the pod's own node",
+  );
+
   server.put('endpointslices', sliceObject('shop', 'public', ports, [api.ip, db.ip]));
-  await until('the doctor names the NodePort, whose clients pass as the node', WAIT_MS, async () => {
-    const findings = await apiOf(cluster.daemons[0]!).ask(doctorApi.findings);
-    return findings.some(({ what }) =>
-      what.includes('reach pod db.shop.pod.cluster.local through Service shop/public'),
-    );
-  });
   await until('the NodePort is closed', WAIT_MS, async () => !(await web.probe.ask(nodePort)));
   t.pass('a pod with egress rules reaches a NodePort only while all its backends are allowed');
 }

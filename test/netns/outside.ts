@@ -44,17 +44,17 @@ export async function pings(from: Host | Container, address: string): Promise<bo
 }
 
 /** What a container on a bridge of Docker is, without Docker. */
-export function addBridged(host: Host): string {
+export function addBridged(host: Host, bridge = 'br-abc'): string {
   const namespace = host.testbed.addNamespace(`${host.name}b1`);
-  host.ip('link', 'add', 'br-abc', 'type', 'bridge');
-  host.ip('addr', 'add', '172.31.9.1/24', 'dev', 'br-abc');
-  host.ip('link', 'set', 'br-abc', 'up');
+  host.ip('link', 'add', bridge, 'type', 'bridge');
+  host.ip('addr', 'add', '172.31.9.1/24', 'dev', bridge);
+  host.ip('link', 'set', bridge, 'up');
   host.ip('link', 'add', 'vb1', 'type', 'veth', 'peer', 'name', 'eth0', 'netns', namespace);
-  host.ip('link', 'set', 'vb1', 'master', 'br-abc', 'up');
+  host.ip('link', 'set', 'vb1', 'master', bridge, 'up');
   ip('-n', namespace, 'addr', 'add', `${NEIGHBOUR[4]}/24`, 'dev', 'eth0');
   ip('-n', namespace, 'link', 'set', 'eth0', 'up');
   ip('-n', namespace, 'route', 'add', 'default', 'via', '172.31.9.1');
-  host.ip('addr', 'add', 'fd31:9::1/64', 'dev', 'br-abc', 'nodad');
+  host.ip('addr', 'add', 'fd31:9::1/64', 'dev', bridge, 'nodad');
   ip('-n', namespace, 'addr', 'add', `${NEIGHBOUR[6]}/64`, 'dev', 'eth0', 'nodad');
   ip('-n', namespace, 'route', 'add', 'default', 'via', 'fd31:9::1');
   return namespace;

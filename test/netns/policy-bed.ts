@@ -22,6 +22,8 @@ export interface Target {
   readonly port: number;
   /** The default is TCP. */
   readonly protocol?: 'tcp' | 'udp';
+  /** Only the server's echo counts as an answer, because a proxy accepts every connection. */
+  readonly needsEcho?: true;
   /** Whether the target must answer, or must stay silent. */
   readonly passes: boolean;
 }

@@ -2,21 +2,25 @@
  * Network policy at the borders of a network: routed networks, published and mesh ports, the proxy, and
  * outbound access. `explain` must agree with real connections to those ports.
  */
+import { Namespace } from '../../agent/demo/hosts.ts';
 import type { Container, Daemon, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import { doctorApi } from '../../agent/inspect/doctor/api.ts';
 import type { Explanation } from '../../agent/inspect/explain/schemas.ts';
+import type { Flow } from '../../agent/inspect/flows/schemas.ts';
 import type { Attachment } from '../../agent/runtimes/attachments/schemas.ts';
+import { STAND_INS } from '../../proto/policy/classes.ts';
 import { withSoak } from '../soak.ts';
 import { AttachClient, addNamespace, endpointInterfacesOf, interfacesOf } from './attached.ts';
 import { metricsOf } from './cluster.ts';
 import { netnsTest } from './guard.ts';
-import { seenAs, serve } from './outside.ts';
+import { NEIGHBOUR, addBridged, seenAs, serve } from './outside.ts';
 import { callPlugin, cniCall, withEnv } from './plugin-script.ts';
 import { createPoliced, listen, startPolicyBed, targets, wrongVerdicts } from './policy-bed.ts';
 import type { Target } from './policy-bed.ts';
 import { WAIT_MS, apiOf } from './tokens.ts';
 import { treatAsOlder } from './older-containers.ts';
+import type { Place } from './traffic.ts';
 
 /**
  * Addresses from the ranges for documentation, which the class `internet` contains. They exist only in the
@@ -78,7 +82,7 @@ function reports(daemon: Daemon, what: RegExp): Promise<unknown> {
   );
 }
 
-netnsTest('policy at the borders of a network', ['iptables', 'socat', 'curl'], async (t) => {
+netnsTest('policy at the borders of a network', ['iptables', 'nft', 'socat', 'curl'], async (t) => {
   const { testbed, daemons } = await startPolicyBed(t, 2);
   const [one, two] = daemons as [Daemon, Daemon];
   const hosts = [one.host, two.host];
@@ -198,7 +202,99 @@ netnsTest('policy at the borders of a network', ['iptables', 'socat', 'curl'], a
     sub.strictSame(await wrongVerdicts(far, targets([ipv6], 7007, false, 'udp')), []);
     sub.match(await metricsOf(one), /^overlayd_published_ports_denied_total [1-9]/m);
     await one.json('networks', 'update', 'four', '--policy', 'audit');
-    await until('everything passes under audit', WAIT_MS, async () => (await seenAs(far, ipv6)) === ipv4);
+    await until(
+      'everything passes under audit',
+      WAIT_MS,
+      async () => (await seenAs(far, ipv6)) === STAND_INS[4],
+    );
+  });
+
+  await t.test('a rule for host admits only the connections that began on a host', async (sub) => {
+    const [a, b] = [one.host, two.host];
+    await one.json('networks', 'create', 'mesh4', '--subnet', '10.88.0.0/16', '--mesh', '--policy', 'deny');
+    await one.json('networks', 'create', 'stranger', '--subnet', '10.89.0.0/16', '--subnet', 'fd89::/64');
+    // Each server admits `host` on the first of its two ports, and `outside` on the second.
+    const servers = [
+      [one, 'side', 6000],
+      [two, 'edge', 6010],
+      [two, 'mesh4', 6020],
+    ] as const;
+    const ips: string[] = [];
+    for (const [daemon, network, port] of servers) {
+      const mappings = [`${port}:80`, `${port + 1}:81`].flatMap((each) => ['-p', each, '-p', `${each}/udp`]);
+      const rules = 'host:80, host:80/udp, outside:81, outside:81/udp';
+      const server = await attach(daemon, network, '--name', `at${port}`, '--allow', rules, ...mappings);
+      await listen(server.place, 80, 81);
+      ips.push(server.ips[0]!);
+    }
+    const [unrelated, remote] = [await attach(one, 'stranger'), await attach(two, 'stranger')];
+    const neighbour = await attach(one, 'side');
+
+    // Docker masquerades with iptables, and Podman may do so with nftables.
+    const bridged = (host: Host, bridge: string) =>
+      new Namespace(bridge, addBridged(host, bridge), host.scratch);
+    const [ofDocker, ofPodman] = [bridged(a, 'docker0'), bridged(b, 'podman0')];
+    await a.exec(['iptables', '-t', 'nat', '-I', 'POSTROUTING', '-s', NEIGHBOUR[4], '-j', 'MASQUERADE']);
+    await a.exec(['ip6tables', '-t', 'nat', '-I', 'POSTROUTING', '-s', NEIGHBOUR[6], '-j', 'MASQUERADE']);
+    const chain = 'chain post { type nat hook postrouting priority 100; iifname podman0 masquerade; }';
+    sub.match(await b.exec(['nft', `table inet podman { ${chain}; }`]), { status: 0 });
+
+    const ports = servers.map(([, , port]) => port);
+    const expected = (
+      addresses: string[],
+      isHost: boolean,
+      firstPorts: readonly number[] = ports,
+    ): Target[] =>
+      firstPorts.flatMap((port) =>
+        (['tcp', 'udp'] as const).flatMap((protocol) => [
+          ...targets(addresses, port, isHost, protocol),
+          ...targets(addresses, port + 1, true, protocol),
+        ]),
+      );
+    const check = async (who: string, from: Place, all: Target[]): Promise<void> => {
+      const echoed = all.map((target): Target => ({ ...target, needsEcho: true }));
+      sub.strictSame(await wrongVerdicts(from, echoed), [], who);
+    };
+    // A host refuses a mesh port until it has learnt of it.
+    const meshPorts = [6011, 6021].flatMap((port) => targets([a.ipv4, a.ipv6], port, true));
+    await until(
+      'the mesh ports are open',
+      WAIT_MS,
+      async () => !(await wrongVerdicts(far, meshPorts)).length,
+    );
+
+    // Both hosts are attached to the first two networks.
+    const direct = targets(ips.slice(0, 2), 80, true);
+    const [atA, atB] = [a, b].map(({ ipv4, ipv6 }) => [ipv4, ipv6]) as [string[], string[]];
+    await check('the host', a, [...expected(['127.0.0.1', '::1', a.ipv4], true), ...direct]);
+    await check('another host', b, [...expected(['127.0.0.1'], true, [6010, 6020]), ...direct]);
+    await check('another machine', far, [...expected(atA, false), ...expected(atB, false, [6010, 6020])]);
+    await check('a container of another network', unrelated.place, [
+      ...expected([...atA, '10.89.0.1', 'fd89::1'], false),
+      ...expected(atB, false, [6010, 6020]),
+    ]);
+    await check('a container of the same network', neighbour.place, expected(atA, false));
+    await check('a container of another host', remote.place, expected(atA, false));
+    await check("a container on Docker's bridge", ofDocker, expected(atA, false));
+    await check("a container on Podman's bridge", ofPodman, expected(atB, false, [6010, 6020]));
+
+    const explain = (from: string, to: string, port: number) =>
+      one.client('explain', from, to, '--port', `${port}`);
+    for (const [from, to, port] of [
+      [FAR[6], a.ipv6, 6020],
+      [unrelated.ips[0]!, a.ipv4, 6000],
+      [remote.ips[0]!, a.ipv4, 6000],
+      [NEIGHBOUR[4], a.ipv4, 6000],
+    ] as const) {
+      sub.match(await explain(from, to, port), { stdout: /Add "outside:80"/ }, `explain from ${from}`);
+      sub.match(await explain(from, to, port + 1), { status: 0, stdout: /The packet arrives/ });
+    }
+    const flows = await one.json<Flow[]>('flows', '--denied');
+    const denied = flows.flatMap(({ from, to }) =>
+      to.name.startsWith('at60') ? `${from.name} ${to.name}` : [],
+    );
+    const lines = ports.flatMap((port) => [`outside at${port}`, `internet at${port}`]);
+    sub.strictSame([...new Set(denied)].sort(), lines.sort(), 'the flow log counts no denied client as host');
   });
 
   await t.test(
@@ -229,8 +325,6 @@ netnsTest('policy at the borders of a network', ['iptables', 'socat', 'curl'], a
   await t.test('the doctor and the log report rules that do not do what they seem to', async (sub) => {
     await attach(one, 'edge', '--name', 'shut', '--allow', 'web:80, outside:8081', '-p', '8081:80');
     await reports(one, /no ingress rule of container "shut" opens its published ports 8081\/tcp/);
-    await attach(one, 'edge', '--name', 'admin', '--allow', 'host:80', '-p', '8082:80');
-    await reports(one, /"admin" allows "host" but not "outside" on the mesh ports 8082\/tcp/);
 
     await one.json('networks', 'create', 'plain', '--subnet', '10.86.0.0/16');
     const netns = (place: Container): string[] => ['--netns', `/run/netns/${place.namespace}`];
@@ -251,7 +345,7 @@ netnsTest('policy at the borders of a network', ['iptables', 'socat', 'curl'], a
     await reports(one, /the backends of "pool" on network "side" have different ingress rules/);
     const found = await apiOf(one).ask(doctorApi.findings);
     const others = found.filter(({ check, what }) => check === 'policy' && !what.includes('"pool"'));
-    sub.equal(others.length, 5, 'no other container has a finding', { found });
+    sub.equal(others.length, 4, 'no other container has a finding', { found });
   });
 
   await t.test('explain follows a published port, and agrees with real connections', async (sub) => {
@@ -260,14 +354,22 @@ netnsTest('policy at the borders of a network', ['iptables', 'socat', 'curl'], a
     const rules = (...all: string[]): string[] => ['--allow', all.join()];
     // Each port admits one source address, so a verdict shows which address the receiver sees.
     const bySource = [`${a.ipv4}:80`, `[${a.ipv6}]:80`, `${b.ipv4}:81`, `[${b.ipv6}]:81`, `${NEAR[4]}:82`];
+    const standIns = [`${STAND_INS[4]}:83`, `[${STAND_INS[6]}]:83`];
     await one.json('networks', 'create', 'legacy', '--subnet', '10.87.0.0/16', '--opt', 'policy=labels');
     await attach(
       two,
       'front',
-      ...rules(...bySource, 'caller:82'),
-      ...publish('7080:80', '7081:81', '7082:82', `${b.ipv4}:7083:82`),
+      ...rules(...bySource, ...standIns, 'caller:82'),
+      ...publish('7080:80', '7081:81', '7082:82', `${b.ipv4}:7083:82`, '7084:83'),
     );
-    await attach(two, 'edge', '--name', 'meshed', ...rules(...bySource), ...publish('7180:80', '7181:81'));
+    await attach(
+      two,
+      'edge',
+      '--name',
+      'meshed',
+      ...rules(...bySource, ...standIns),
+      ...publish('7180:80', '7181:81', '7184:83'),
+    );
     await two.json('services', 'publish', 'meshed', '7182:82');
     const proxied = await attach(
       two,
@@ -304,20 +406,22 @@ netnsTest('policy at the borders of a network', ['iptables', 'socat', 'curl'], a
     await check('caller', caller.place, [
       ...only(7080, b.ipv4, [7080, 7082]),
       ...only(7080, b.ipv6, [7081]),
-      ...only(7180, a.ipv4, [7180, 7182]),
+      ...only(7184, a.ipv4, [7180, 7184]),
       ...further(
         only(7080, b.ipv6, [7080, 7082]),
-        ...[a.ipv6, b.ipv4, b.ipv6, '10.81.0.1'].map((ip) => only(7180, ip, [7180])),
+        ...[b.ipv4, b.ipv6].map((ip) => only(7180, ip, [7180])),
+        ...[a.ipv6, '10.81.0.1'].map((ip) => only(7184, ip, [7180, 7184])),
         ...[a.ipv6, b.ipv4, b.ipv6].map((ip) => only(7180, ip, [7181, 7182])),
         only(0, b.ipv6, [7208], 'udp'),
       ),
     ]);
     await check('local', local.place, [
-      ...only(7081, b.ipv4, [7080, 7081]),
-      ...only(7207, '10.81.0.1', [7207, 7208], 'udp'),
+      ...only(7084, b.ipv4, [7081, 7084]),
+      ...only(0, '10.81.0.1', [7207], 'udp'),
       ...further(
-        only(7081, b.ipv6, [7080, 7081]),
-        ...[a.ipv4, b.ipv4].map((ip) => only(7181, ip, [7180, 7181])),
+        only(7084, b.ipv6, [7081, 7084]),
+        only(7181, a.ipv4, [7180, 7181]),
+        only(7184, b.ipv4, [7181, 7184]),
       ),
     ]);
     await check('muted', muted.place, only(0, b.ipv4, [7080]));
@@ -331,7 +435,7 @@ netnsTest('policy at the borders of a network', ['iptables', 'socat', 'curl'], a
     ]);
     await check(NEAR[6], near, only(7207, b.ipv6, [7207, 7208], 'udp'));
     await check(FAR[6], far, only(0, b.ipv6, [7207], 'udp'));
-    for (const ip of withSoak([], [b.ipv4])) await check(ip, b, only(7081, ip, [7080, 7081]));
+    for (const ip of withSoak([], [b.ipv4])) await check(ip, b, only(0, ip, [7080, 7081]));
 
     sub.match(await two.client('explain', 'caller', b.name, '--port', '7082', '--expect', 'allow'), {
       status: 1,

@@ -32,15 +32,19 @@ async function listen(ports: readonly number[]): Promise<void> {
   console.log('ready');
 }
 
-function attempt({ address, port, protocol = 'tcp' }: Omit<Target, 'passes'>, onAnswer: () => void): void {
+function attempt(target: Omit<Target, 'passes'>, onAnswer: () => void): void {
+  const { address, port, protocol = 'tcp', needsEcho } = target;
   if (protocol === 'tcp') {
-    const socket = connect({ host: address, port }).on('connect', onAnswer);
+    const socket = connect({ host: address, port }).on(needsEcho ? 'data' : 'connect', onAnswer);
+    if (needsEcho) socket.write('probe');
     socket.on('error', ({ code }: NodeJS.ErrnoException) => code === 'ECONNREFUSED' && onAnswer());
     setTimeout(() => socket.destroy(), SOCKET_LIFE_MS);
     return;
   }
   const socket = createSocket(isIPv6(address) ? 'udp6' : 'udp4');
-  socket.on('error', ignore).on('message', onAnswer).send('probe', port, address);
+  // A late reply for a closed socket may arrive at the same port.
+  socket.on('message', (_, from) => (!needsEcho || from.port === port) && onAnswer());
+  socket.on('error', ignore).send('probe', port, address);
   setTimeout(() => socket.close(), SOCKET_LIFE_MS);
 }
 

@@ -5,6 +5,7 @@ import { Socket, connect, createServer } from 'node:net';
 import type { AddressInfo } from 'node:net';
 import { buffer } from 'node:stream/consumers';
 import type { Test } from 'tap';
+import { NO_CLIENT_RULES } from '../../agent/overlay/ports/proxy/client-rules.ts';
 import { ProxySlots } from '../../agent/overlay/ports/proxy/proxy-slots.ts';
 import { ProxyThread } from '../../agent/overlay/ports/proxy/proxy-thread.ts';
 import type { Listen, Listener } from '../../agent/overlay/ports/proxy/proxy.ts';
@@ -253,7 +254,10 @@ netnsTest(
   'published ports: new rules end the proxied connections that they forbid, and no others',
   [],
   async (t) => {
-    enter(t, testbedFor(t).testbed.addHost());
+    const host = testbedFor(t).testbed.addHost();
+    // No rule applies to the clients on a loopback address.
+    host.ip('addr', 'add', '198.18.0.1/16', 'dev', 'lo');
+    enter(t, host);
     const [tcp, udp] = [
       createServer((socket) => socket.on('error', () => undefined).pipe(socket)),
       numericSocket(4),
@@ -268,11 +272,10 @@ netnsTest(
     });
     const allow = (prefix: string): void =>
       proxy.setClientRules({
-        exempt: [],
-        ingress: new Map([[CONTAINER, [{ id: 1, peer: { prefix } }]]]),
-        sets: new Map(),
+        ...NO_CLIENT_RULES,
+        containers: new Map([[CONTAINER, { ingress: [{ id: 1, peer: { prefix } }], isAudit: false }]]),
       });
-    allow('127.0.1.0/24');
+    allow('198.18.1.0/24');
     for (const protocol of ['tcp', 'udp'] as const)
       await proxy.listen(protocol, { ip: HERE, port: 8080 }, { ips: [CONTAINER], port: 80 });
     const from = (localAddress: string): Socket => connect({ host: HERE, port: 8080, localAddress });
@@ -281,17 +284,17 @@ netnsTest(
       return String((await once(socket, 'data'))[0]);
     };
     await t.rejects(
-      echo(from('127.0.2.1')),
+      echo(from('198.18.2.1')),
       { code: /ECONNRESET|EPIPE/ },
       'rules that were set before the thread started',
     );
-    const [kept, ended, datagrams] = [from('127.0.1.1'), from('127.0.1.2'), numericSocket(4)];
+    const [kept, ended, datagrams] = [from('198.18.1.1'), from('198.18.1.2'), numericSocket(4)];
     t.teardown(() => datagrams.close());
     await Promise.all([echo(kept), echo(ended)]);
-    datagrams.bind(0, '127.0.1.2', () => datagrams.send('echo', 8080, HERE));
+    datagrams.bind(0, '198.18.1.2', () => datagrams.send('echo', 8080, HERE));
     await once(datagrams, 'message');
     t.equal(proxy.slots.used, 3);
-    allow('127.0.1.1');
+    allow('198.18.1.1');
     await once(ended, 'error');
     await until('only one connection is left', 20_000, () => proxy.slots.used === 1);
     t.equal(await echo(kept), 'echo');

@@ -1,6 +1,8 @@
 /** Translates the addresses and rule numbers of the packet core into the names and texts that users know. */
 import { DNS_PORT } from '../../../proto/names/message.ts';
 import type { EndpointPolicy, PolicyNames } from '../../../proto/policy/declared.ts';
+import { isForHosts } from '../../../proto/policy/compile.ts';
+import { coversPort } from '../../../proto/policy/match.ts';
 import { qualifiedNames } from '../../../proto/policy/names-record.ts';
 import type { Direction } from '../../../proto/policy/rows.ts';
 import { itemsOf, parseGroups, policyName } from '../../../proto/policy/rules.ts';
@@ -46,9 +48,7 @@ export function observationOf(
   const own = (address: string): FlowEnd =>
     localEndOf(options, local, hasAddresses ? address : (local.endpoint.ips[0] ?? address));
   const other = (address: string): FlowEnd =>
-    hasAddresses
-      ? remoteEndOf(options, local, address, direction)
-      : { ...ANY_END, network: local.network.name };
+    hasAddresses ? remoteEndOf(options, local, address, record) : { ...ANY_END, network: local.network.name };
   return {
     direction,
     from: direction === 'in' ? other(source) : own(source),
@@ -158,11 +158,12 @@ function localEndOf(options: NamingOptions, local: PolicedEndpoint, address: str
 }
 
 function remoteEndOf(
-  { policy }: NamingOptions,
+  { policy, self }: NamingOptions,
   local: PolicedEndpoint,
   address: string,
-  direction: Direction,
+  record: VerdictRecord,
 ): FlowEnd {
+  const { direction } = record;
   const found = policy.identify(local.network.id, address);
   const end = (kind: FlowEnd['kind'], name: string): FlowEnd => ({
     kind,
@@ -172,6 +173,12 @@ function remoteEndOf(
   });
   if (found.kind === 'link') return { ...end('unknown', address), network: local.network.name };
   if (found.kind === 'subnet') return { ...end('unknown', address), network: found.network };
+  if (
+    found.kind === 'host' &&
+    found.host !== undefined &&
+    isViaPublishedPort(local, record, found.host === self)
+  )
+    return end('outside', 'outside');
   if (found.kind !== 'container') {
     // No `dns:` rule allows the address of a gateway or of the host link.
     const mayHaveName = direction === 'out' && (found.kind !== 'host' || found.host !== undefined);
@@ -184,6 +191,27 @@ function remoteEndOf(
   const name = found.name || names.container;
   if (name === undefined) return { ...end('unknown', address), network };
   return { ...containerEnd(name, names, address), network, host };
+}
+
+/**
+ * Whether a connection from a host's address seems to have entered through another host's published port,
+ * where that address does not count as `host`. A verdict lacks its origin, so this follows from the rules.
+ */
+function isViaPublishedPort(local: PolicedEndpoint, record: VerdictRecord, isOwnAddress: boolean): boolean {
+  const { direction, destinationPort, rule, cause } = record;
+  const { rows, endpoint } = local;
+  if (direction === 'out' || cause === 'pending' || rows === undefined) return false;
+
+  const protocol = protocolName(record.protocol);
+  const forHosts = (rows.ingress === 'open' ? [] : rows.ingress).find(
+    (each) => isForHosts(each) && coversPort(each, protocol, destinationPort),
+  );
+  if (forHosts !== undefined && local.declared.compiled === undefined)
+    return rule === undefined || rule > forHosts.id;
+  const isPublished = endpoint.published?.some(
+    (each) => each.protocol === protocol && each.port === destinationPort,
+  );
+  return !isOwnAddress && isPublished === true;
 }
 
 function containerEnd(name: string, names: PolicyNames, address: string): FlowEnd {

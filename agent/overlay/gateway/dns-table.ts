@@ -28,21 +28,19 @@ import {
   IP_HEADERS,
   META,
   NETWORK_HEADER,
-  REGISTER,
   constant,
   elementChanges,
   equals,
-  expression,
   hasPort,
   lookup,
   meta,
   payload,
-  portBytes,
   registerAfterAddress,
+  translate,
   verdict,
 } from '../../platform/io/netfilter/nft-rules.ts';
 import type { NewChain } from '../../platform/io/netfilter/nft-rules.ts';
-import { NFT_HOOK, NFT_VERDICT, nftName, nftU32 } from '../../platform/io/netfilter/nft-ruleset.ts';
+import { NFT_HOOK, NFT_VERDICT, nftName } from '../../platform/io/netfilter/nft-ruleset.ts';
 import type { NftElement } from '../../platform/io/netfilter/nft-ruleset.ts';
 import { QUERIES_PER_SECOND } from '../names/redirection.ts';
 import type { Ports } from '../names/redirection.ts';
@@ -52,10 +50,6 @@ import { nftTableOf } from './iptables.ts';
 
 /** iptables' NAT rules have priority -100. */
 const BEFORE_IPTABLES = -101;
-const PORT_REGISTER = 2;
-// Netlink attributes: NFTA_NAT_* in nf_tables.h.
-const NAT = { type: 1, family: 2, addressRegister: 3, portRegister: 5 } as const;
-const NFT_NAT_DNAT = 1;
 
 type Store = Pick<DescriptorStore, 'take' | 'keep' | 'drop'>;
 
@@ -136,7 +130,7 @@ function encode(addresses: string): NftElement {
 }
 
 function redirectChain(family: 4 | 6, address: string, ports: Ports): NewChain {
-  const { source, destination, addressBytes, protocolFamily } = IP_HEADERS[family];
+  const { source, destination, addressBytes } = IP_HEADERS[family];
   return {
     name: 'queries',
     base: { type: 'nat', hook: NFT_HOOK.prerouting, priority: BEFORE_IPTABLES },
@@ -147,13 +141,7 @@ function redirectChain(family: 4 | 6, address: string, ports: Ports): NewChain {
       payload(NETWORK_HEADER, destination, addressBytes, registerAfterAddress(family)),
       lookup('clients'),
       constant(ipToBytes(address)!),
-      constant(portBytes(ports[transport]), PORT_REGISTER),
-      expression('nat', [
-        nftU32(NAT.type, NFT_NAT_DNAT),
-        nftU32(NAT.family, protocolFamily),
-        nftU32(NAT.addressRegister, REGISTER),
-        nftU32(NAT.portRegister, PORT_REGISTER),
-      ]),
+      ...translate('destination', family, [ports[transport]]),
     ]),
   };
 }

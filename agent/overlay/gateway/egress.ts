@@ -11,12 +11,14 @@ import type { Log } from '../../platform/base/log.ts';
 import { setAndRestart, setting } from '../../platform/base/setting.ts';
 import { HOST_LINK } from '../../platform/config/defaults.ts';
 import type { HostConntrack } from '../../platform/conntrack/host.ts';
-import type { TableKeeper } from '../../platform/io/netfilter/nft-keeper.ts';
+import type { TableContent, TableKeeper } from '../../platform/io/netfilter/nft-keeper.ts';
 import { USER_NAMESPACE, isInUserNamespace } from '../../platform/io/user-namespace.ts';
 import { repairMessage } from '../../datapath/repair/messages.ts';
 import { hostLinkRoutes, ipv6DefaultDevices } from '../networks/subnets/local-routes.ts';
 import { HOST_SOURCE_CHAIN } from './chains.ts';
 import type { Chain } from './chains.ts';
+import { clientContent, clientTable } from './client-table.ts';
+import type { PolicedTargets } from './client-table.ts';
 import { Firewall } from './firewall.ts';
 import type { Leftover } from './firewall.ts';
 import type { GatewayDns } from './gateway-dns.ts';
@@ -46,9 +48,13 @@ export interface EgressOptions {
   /** The chains of published ports. */
   readonly chains: () => readonly Chain[];
   readonly shown: () => ShownPorts | undefined;
+  readonly policed: () => PolicedTargets | undefined;
   readonly dns: Pick<GatewayDns, 'update'>;
   readonly conntrack: HostConntrack;
-  readonly isolation: Pick<IsolationFeature, 'refresh' | 'ensureForwarding' | 'whyNotForwarding'>;
+  readonly isolation: Pick<
+    IsolationFeature,
+    'refresh' | 'ensureForwarding' | 'whyNotForwarding' | 'dockerBridges'
+  >;
   readonly log: Log;
 }
 
@@ -58,6 +64,8 @@ export class Egress {
   readonly #failure: LastFailure;
   readonly #meshTable: TableKeeper;
   readonly #meshFailure: LastFailure;
+  readonly #clientTable: TableKeeper;
+  readonly #clientFailure: LastFailure;
   /** Why the kernel refused rules of published ports. */
   #refused: Error | undefined;
   /** The kernel may contain rules or routes of overlayd. */
@@ -76,6 +84,8 @@ export class Egress {
     );
     this.#meshTable = meshTable(options.family);
     this.#meshFailure = new LastFailure(options.log, meshFailure(options.family));
+    this.#clientTable = clientTable(options.family);
+    this.#clientFailure = new LastFailure(options.log, clientFailure(options.family));
   }
 
   /**
@@ -83,7 +93,7 @@ export class Egress {
    * (legacy iptables does not).
    */
   get isSettled(): boolean {
-    if ((this.#refused ?? this.#firewall.leftover) !== undefined) return false;
+    if ((this.#refused ?? this.#firewall.leftover ?? this.#clientFailure.error) !== undefined) return false;
     if (!this.showsBackends && !isRefusedInUserNamespace(this.#meshFailure.error)) return false;
     if (this.#failure.error !== undefined) return codeOf(this.#failure.error) === IPV6_OFF;
     return this.#working.length === 0 || this.#firewall.variant === 'nft';
@@ -147,34 +157,48 @@ export class Egress {
     const [portChains, shown] = [chains(), this.#options.shown()];
     const hasMeshPorts = shown !== undefined && shown.ports.length > 0;
     if (hasMeshPorts) this.#syncMeshTable(shown);
+    const policed = this.#options.policed();
+    const clients =
+      policed && clientContent(family, policed, this.#options.isolation.dockerBridges, hasHairpin);
+    if (clients !== undefined) this.#syncClientTable(clients);
     const { isChanged, isRestored, refused } = await this.#firewall.sync(
       [...chainsFor(links, targets, hasHairpin), ...dnsChains],
       portChains,
     );
     if (!hasMeshPorts) this.#syncMeshTable(undefined);
+    if (clients === undefined) this.#syncClientTable(undefined);
     if (refused !== undefined && refused.message !== this.#refused?.message)
       log.warn({ err: refused }, `firewall rules of published ports were refused for IPv${family}`);
     this.#refused = refused;
     if (isRestored) log.warn({}, repairMessage([`the iptables rules for IPv${family}`]));
     if (isChanged) log.info({}, `firewall rules of the host link were set for IPv${family}`);
     link.sync(family, subnets, source());
-    if (portChains.some(({ name }) => name === HOST_SOURCE_CHAIN)) link.addOwnClientsAddress(family);
+    if (portChains.some(({ name }) => name === HOST_SOURCE_CHAIN)) link.addProxyAddress(family, 'ownClients');
+    if (clients !== undefined) link.addProxyAddress(family, 'otherClients');
     // The kernel chooses a source address for a new route only once the route exists.
     const chosen = this.#gatewayTargets(links);
     if (chosen.some(({ host }, i) => host !== targets[i]?.host))
       await this.#firewall.sync([...chainsFor(links, chosen, hasHairpin), ...dnsChains], portChains);
   }
 
-  /** A failure leaves the mesh ports open, and the doctor reports it. */
   #syncMeshTable(shown: ShownPorts | undefined): void {
+    this.#syncTable(this.#meshTable, this.#meshFailure, shown && meshContent(shown));
+  }
+
+  #syncClientTable(content: TableContent | undefined): void {
+    this.#syncTable(this.#clientTable, this.#clientFailure, content);
+  }
+
+  /** A failure leaves the ports open, and the doctor reports it. */
+  #syncTable(keeper: TableKeeper, failure: LastFailure, content: TableContent | undefined): void {
     const { family, log } = this.#options;
     try {
-      if (shown === undefined) this.#meshTable.remove();
-      else if (this.#meshTable.sync(meshContent(shown)))
-        log.warn({}, repairMessage([`the nftables table overlayd-mesh for IPv${family}`]));
-      this.#meshFailure.clear();
+      if (content === undefined) keeper.remove();
+      else if (keeper.sync(content))
+        log.warn({}, repairMessage([`the nftables table ${keeper.table.table} for IPv${family}`]));
+      failure.clear();
     } catch (error) {
-      this.#meshFailure.record(error as Error);
+      failure.record(error as Error);
     }
   }
 
@@ -190,6 +214,7 @@ export class Egress {
     this.#options.link.removeRoutes(this.#options.family);
     await this.#firewall.remove();
     this.#syncMeshTable(undefined);
+    this.#syncClientTable(undefined);
     this.#mayHaveRules = this.#firewall.leftover !== undefined;
   }
 
@@ -203,6 +228,11 @@ export class Egress {
     if (outbound(this.#working).length === 0) return found;
     found.push(...overruledBanFindings(family, this.#firewall.filter));
     if (this.#meshFailure.error !== undefined) found.push(meshFinding(family, this.#meshFailure.error));
+    if (this.#clientFailure.error !== undefined) {
+      const what = `${clientFailure(family)}: ${this.#clientFailure.error.message}`;
+      const cure = 'Load the kernel modules nf_tables, nft_chain_nat and nft_nat.';
+      found.push({ check: 'published-ports', severity: 'error', what, cure });
+    }
     if (this.#refused !== undefined) {
       const what = `newly published ports do not reach their containers${withIpv6}: ${this.#refused.message}`;
       const fix = 'Load the kernel module for the rule that the message names, or do not publish that port.';
@@ -256,6 +286,10 @@ function overruledMessage(family: 4 | 6, rule: string): string {
 
 function meshFailure(family: 4 | 6): string {
   return `IPv${family} firewall rules for the addresses and ports of containers do not apply to mesh ports`;
+}
+
+function clientFailure(family: 4 | 6): string {
+  return `network policy may count the IPv${family} clients of published ports as "host"`;
 }
 
 function meshFinding(family: 4 | 6, error: Error): Finding {

@@ -34,6 +34,7 @@ import type { Cause } from './causes.ts';
 import { HOST_SOURCE_CHAIN } from './chains.ts';
 import type { Chain } from './chains.ts';
 import { dnsSourcesOf } from './dns-clients.ts';
+import type { PolicedTargets } from './client-table.ts';
 import { Egress } from './egress.ts';
 import type { EgressOptions } from './egress.ts';
 import { foreignFindings } from './foreign/findings.ts';
@@ -69,6 +70,7 @@ export interface PortForwarding {
   readonly addresses: readonly string[];
   /** The mesh ports of each family, as the firewall sees them. */
   readonly shown: Readonly<Record<4 | 6, ShownPorts>>;
+  readonly policed: PolicedTargets;
   /** Returns the NAT chains of one family. `source` is the address that this host advertises. */
   readonly chains: (family: 4 | 6, source: string) => readonly Chain[];
 }
@@ -135,6 +137,7 @@ export class GatewayFeature implements Feature {
           hasHairpin,
           chains: () => this.#portChains(family),
           shown: () => this.#ports?.shown[family],
+          policed: () => this.#ports?.policed,
         }),
     );
   }
@@ -153,6 +156,11 @@ export class GatewayFeature implements Feature {
   /** Takes effect with the next sync. */
   setPortForwarding(ports: PortForwarding): void {
     this.#ports = ports;
+  }
+
+  /** The names of Docker's bridges. */
+  get dockerBridges(): readonly string[] {
+    return this.#options.isolation.dockerBridges;
   }
 
   /** The resolver for DNS queries to gateway addresses. */

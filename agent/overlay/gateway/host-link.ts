@@ -29,19 +29,8 @@ import { removeLeftoverTap } from '../../platform/io/tap/tap.ts';
 import { ownTapIndex } from '../../platform/io/tap/tap-ownership.ts';
 import { addressIn, syncBypassRules } from './bypass-rules.ts';
 import { isDeviceForwarding, isIpv6Off } from './kernel-settings.ts';
+import { LINK_ADDRESSES } from './link-addresses.ts';
 import type { RouteCache } from './route-cache.ts';
-
-/**
- * The two addresses of this point-to-point link. The host's IPv6 address is not link-local, because
- * containers must reach it through their gateway.
- *
- * The proxy connects from `ownClients` for the clients on this host (ports/host-source.ts). The kernel must
- * never choose that address by itself, so it is link-local.
- */
-export const LINK_ADDRESSES = {
-  4: { host: '169.254.77.2', router: '169.254.77.1', ownClients: '169.254.77.3' },
-  6: { host: 'fd8e:6f76:6c64::2', router: 'fe80::1', ownClients: 'fe80::3' },
-} as const;
 
 export interface HostLinkOptions {
   readonly dataplane: Pick<Dataplane, 'openPort' | 'closePort' | 'hostLink' | 'taps'>;
@@ -100,9 +89,9 @@ export class HostLink {
   }
 
   /** The address stays as long as the link, because connections may still use it. Throws OverlaydError. */
-  addOwnClientsAddress(family: 4 | 6): void {
-    const { ownClients } = LINK_ADDRESSES[family];
-    this.#note(`the address ${ownClients}`, setAddress(this.#index, ownClients));
+  addProxyAddress(family: 4 | 6, clients: 'ownClients' | 'otherClients'): void {
+    const address = LINK_ADDRESSES[family][clients];
+    this.#note(`the address ${address}`, setAddress(this.#index, address));
   }
 
   /**

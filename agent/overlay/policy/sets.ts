@@ -24,7 +24,7 @@ import type { PolicyNetworks } from './networks.ts';
 export interface SetsOptions {
   readonly index: Pick<NameIndex, 'holders'>;
   readonly networks: Pick<PolicyNetworks, 'find' | 'withMode'>;
-  readonly hosts: Pick<Hosts, 'addresses' | 'ownAddresses' | 'lans' | 'ownerOf'>;
+  readonly hosts: Pick<Hosts, 'addresses' | 'ownAddresses' | 'lans' | 'ownerOf' | 'originOf'>;
   /** The gateway addresses of a network that no container has. */
   readonly hostGateways: (network: PolicyNetwork) => string[];
   readonly linkAddresses: readonly string[];
@@ -180,7 +180,10 @@ export class Sets {
     if (key === THIS_HOST)
       return {
         fixed: [
-          ...thisHostMembers(hosts.ownAddresses, linkAddresses, networks.withMode()),
+          ...thisHostMembers(hosts.ownAddresses, linkAddresses, networks.withMode()).map((member) => ({
+            ...member,
+            owner: 'host-link' as const,
+          })),
           ...this.#gatewaySources(),
         ],
       };
@@ -216,6 +219,16 @@ export class Sets {
       hosts: [...hosts.addresses.keys(), ...linkAddresses],
       lans: hosts.lans,
     };
-    return { fixed: classMembers(set.kind, facts) };
+    const members = classMembers(set.kind, facts);
+    if (set.kind !== 'host') return { fixed: members };
+
+    // All hosts send from these addresses.
+    const common = new Set([...facts.gateways, ...linkAddresses]);
+    return {
+      fixed: members.map(({ prefix }) => {
+        const owner = common.has(prefix) ? undefined : hosts.originOf(prefix);
+        return { prefix, ...(owner !== undefined && { owner }) };
+      }),
+    };
   }
 }

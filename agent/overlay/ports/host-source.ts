@@ -16,7 +16,7 @@ import { lookUpRoute } from '../../platform/io/netlink/route-lookup.ts';
 import type { PortSpan } from '../../platform/io/netlink/rtnetlink.ts';
 import { HOST_SOURCE_CHAIN } from '../gateway/chains.ts';
 import type { Chain } from '../gateway/chains.ts';
-import { LINK_ADDRESSES } from '../gateway/host-link.ts';
+import { LINK_ADDRESSES } from '../gateway/link-addresses.ts';
 import type { ShownPorts } from '../gateway/mesh-table.ts';
 import { sourcePortShare } from '../gateway/networks.ts';
 import type { DnatTarget } from './mesh-targets.ts';

@@ -1,6 +1,6 @@
 /**
- * Finds the local pods whose connections to ClusterIPs kube-proxy masquerades. Such a connection arrives with
- * the address of a Node, which defeats NetworkPolicy.
+ * Finds the local pods whose connections to ClusterIPs kube-proxy masquerades. Such a connection arrives
+ * without its pod's address, which the rules of NetworkPolicy need.
  *
  * kube-proxy's configuration is out of reach, so this evaluates its rules. In the modes iptables and
  * nftables, the chain of each Service port first marks the packets of clients that do not count as pods.
@@ -32,7 +32,7 @@ export function masqueradeFindings(pool: NetworkPool): Finding[] {
     {
       check: 'kubernetes',
       severity: 'error',
-      what: `kube-proxy masquerades the connections from pods of this Node to ClusterIPs, so NetworkPolicy takes them for those of a Node: ${listed(masqueraded)}`,
+      what: `kube-proxy masquerades the connections from pods of this Node to ClusterIPs, so NetworkPolicy cannot tell which pod has connected: ${listed(masqueraded)}`,
       cure: `Make kube-proxy's clusterCIDR contain ${pool.network.subnet}, and turn masqueradeAll off. Only if you set ${setting('pod-subnet')} to the clusterCIDR instead, the network must be recreated. ${RECREATE_POD_NETWORK}`,
     },
   ];

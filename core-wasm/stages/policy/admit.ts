@@ -23,7 +23,7 @@ import { hashMore } from '../../memory/bytes';
 import { HOST_PORT } from '../../memory/layout';
 import { REASON_NONE, REASON_POLICY_PENDING } from '../../memory/reason';
 import { CAUSE_RULE, VERDICT_DENIED, causeOf, reportVerdict } from '../../rings/verdict';
-import { OWNER_LOCAL, OWNER_PEER } from '../../tables/address-set';
+import { OWNER_HOST_LINK, OWNER_LOCAL, OWNER_PEER } from '../../tables/address-set';
 import {
   CONNECTION_AWAITS_ANSWER,
   CONNECTION_GUESSED,
@@ -79,7 +79,7 @@ import { KIND_CONNECTION, KIND_ERROR, KIND_LATER_FRAGMENT, KIND_OPAQUE, Subject 
 import { reportFirstPacket } from './hold';
 import { goesToServerPort, seemsFromServer } from './mid-stream';
 import { checkRow, dropReason, findPortRow, keyOf, permitFor, reasonFor } from './rows';
-import { ORIGIN_HOST_LINK, ORIGIN_UNKNOWN, judge, outcomeIn } from './rules';
+import { ORIGIN_UNKNOWN, judge, outcomeIn } from './rules';
 import { hairpinState } from './running';
 
 export function admit(packet: Packet, action: Action, subject: Subject, port: u32, isIncoming: bool): u32 {
@@ -108,7 +108,7 @@ function admitOpaque(port: u32, isIncoming: bool): u32 {
 
 function originOf(packet: Packet): u32 {
   if (isFromPeer(packet)) return OWNER_PEER + packet.peer;
-  return packet.port == HOST_PORT && !(packet.reads & READ_HAIRPIN) ? ORIGIN_HOST_LINK : OWNER_LOCAL;
+  return packet.port == HOST_PORT && !(packet.reads & READ_HAIRPIN) ? OWNER_HOST_LINK : OWNER_LOCAL;
 }
 
 function fragmentKey(subject: Subject, port: u32, isIncoming: bool): u64 {

@@ -180,6 +180,7 @@ export class PolicySets {
 
   #ownerOf({ isException, owner }: SetMember): number | undefined {
     if (isException === true) return this.#code('OWNER_EXCEPTION');
+    if (owner === 'host-link') return this.#code('OWNER_HOST_LINK');
     if (typeof owner !== 'number') return this.#code(owner === undefined ? 'OWNER_ANY' : 'OWNER_LOCAL');
     return Number.isInteger(owner) && owner >= 0 && owner < PEERS_MAX
       ? this.#code('OWNER_PEER') + owner

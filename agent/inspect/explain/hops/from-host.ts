@@ -52,7 +52,7 @@ export async function fromHostPort(
     return toSocket(remark);
   }
 
-  const { connection, isMesh, proxy } = path;
+  const { connection, isMesh, proxy, proxySource = connection.from } = path;
   if (proxy === 'denies') {
     const [receiver = { name: '', ips: [connection.to] }] = new Directory(context).find(connection.to);
     const cause = causes.proxyDenies(from, labelOf(receiver), connection);
@@ -66,7 +66,8 @@ export async function fromHostPort(
   const checked = withFirewall(result, () => {
     if (proxy === undefined) return crossings.inbound(arriving, connection, shown);
     const toProxy = crossings.toProxy(arriving, networks());
-    return toProxy.length === 0 ? [] : [...toProxy, ...crossings.inbound(connection, connection, shown)];
+    const fromProxy = { ...connection, from: proxySource };
+    return toProxy.length === 0 ? [] : [...toProxy, ...crossings.inbound(fromProxy, fromProxy, shown)];
   });
   return { ...withRemark(checked, remark), from, to };
 }

@@ -37,6 +37,11 @@ export class Bridges {
     this.#compared = new Set(links.map(({ index }) => index));
   }
 
+  /** The names of Docker's bridges, except those through which other hosts reach this one. */
+  ofDocker(links: readonly LinkFacts[], underlay: ReadonlySet<string>): string[] {
+    return links.flatMap(({ name }) => (this.#isOfDocker(name) && !underlay.has(name) ? name : []));
+  }
+
   /**
    * Returns the names of the bridges that are exempt from isolation. `underlay` lists the interfaces through
    * which other hosts reach this one; they are exempt even if containers use them too.
@@ -46,11 +51,13 @@ export class Bridges {
       links.flatMap(({ kind, master }) => (kind === 'veth' ? [] : (master ?? []))),
     );
     const hasContainers = ({ index, name }: LinkFacts): boolean =>
-      DOCKER_NAME.test(name) ||
-      this.#containerBridges.has(name) ||
-      !(this.#compared.has(index) || withOtherPorts.has(index));
+      this.#isOfDocker(name) || !(this.#compared.has(index) || withOtherPorts.has(index));
     return links
       .filter((link) => link.kind === 'bridge' && (underlay.has(link.name) || !hasContainers(link)))
       .map(({ name }) => name);
+  }
+
+  #isOfDocker(name: string): boolean {
+    return DOCKER_NAME.test(name) || this.#containerBridges.has(name);
   }
 }

@@ -60,6 +60,7 @@ export class IsolationFeature implements Feature {
   /** For each family whose forwarding is needed and was not turned on, the reason. */
   readonly #notForwarding = new Map<4 | 6, string>();
   #hasDockerStarted = false;
+  #dockerBridges: readonly string[] = [];
   /** Undefined with `--host-link off`, and after `close`. */
   #unwatch: Unwatch | undefined;
   readonly #failure: LastFailure;
@@ -95,6 +96,11 @@ export class IsolationFeature implements Feature {
 
   get isInstalled(): boolean {
     return this.#unwatch !== undefined && this.#failure.error === undefined;
+  }
+
+  /** The names of Docker's bridges at the last refresh. */
+  get dockerBridges(): readonly string[] {
+    return this.#dockerBridges;
   }
 
   /** Brings the table up to date. Never throws. */
@@ -182,6 +188,7 @@ export class IsolationFeature implements Feature {
     const members = [...otherMembers(gossip.swim), ...(publicAddr === undefined ? [] : [gossip.swim.self])];
     const ports = [...this.#held.update(monotonicMs(), clusterPorts(members, absent, running.now))];
     const underlay = this.#underlay(links);
+    this.#dockerBridges = this.#bridges.ofDocker(links, underlay);
     const hasHostLink = links.some(({ name }) => name === HOST_LINK);
     const content = isolationContent(
       { dataPort, fastPathPort, gossipPort, hasHostLink, ...this.#routingFacts(links, underlay) },

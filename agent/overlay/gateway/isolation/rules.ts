@@ -30,6 +30,7 @@ import {
   SOURCE_PORT,
   TRANSPORT_HEADER,
   differs,
+  hasAnyBit,
   equals,
   expression,
   hasFamily,
@@ -42,13 +43,7 @@ import {
   verdict,
 } from '../../../platform/io/netfilter/nft-rules.ts';
 import type { NewChain } from '../../../platform/io/netfilter/nft-rules.ts';
-import {
-  NFT_HOOK,
-  NFT_VERDICT,
-  nftName,
-  nftU32,
-  nftValue,
-} from '../../../platform/io/netfilter/nft-ruleset.ts';
+import { NFT_HOOK, NFT_VERDICT, nftName, nftU32 } from '../../../platform/io/netfilter/nft-ruleset.ts';
 import { u32Bytes } from '../../../platform/io/netlink/netlink.ts';
 import type { GuardedFamily } from './forwarding.ts';
 
@@ -235,10 +230,4 @@ function isClusterPort(family: 4 | 6, portOffset: number): Uint8Array[] {
 
 function connectionHas(key: number, bits: number): Uint8Array[] {
   return [expression('ct', [nftU32(1, REGISTER), nftU32(2, key)]), ...hasAnyBit(u32Bytes(bits))];
-}
-
-function hasAnyBit(bits: Uint8Array): Uint8Array[] {
-  const zero = new Uint8Array(bits.length);
-  const mask = [nftU32(3, bits.length), nftValue(4, bits), nftValue(5, zero)];
-  return [expression('bitwise', [nftU32(1, REGISTER), nftU32(2, REGISTER), ...mask]), differs(zero)];
 }

@@ -1,7 +1,4 @@
-/**
- * Findings about published ports whose container's ingress rules allow fewer or more clients than the user
- * may expect.
- */
+/** Findings about published ports that no ingress rule of their container opens. */
 import { builtInSetOf } from '../../../../proto/policy/compile.ts';
 import { coversPort } from '../../../../proto/policy/match.ts';
 import type { PolicyRule } from '../../../../proto/policy/rows.ts';
@@ -41,14 +38,7 @@ export function policyFindings(
     const closed = [...(endpoint.published ?? []), ...mesh].filter((port) =>
       peersOf(port).every((kind) => kind === 'name' || kind === 'any'),
     );
-    const leaking = mesh.filter(
-      (port) => peersOf(port).includes('host') && !peersOf(port).includes('outside'),
-    );
-    const name = nameOf(endpoint);
-    return [
-      ...(closed.length > 0 ? [closedFinding(name, network.name, closed, mode === 'audit')] : []),
-      ...(leaking.length > 0 ? [leakingFinding(name, leaking)] : []),
-    ];
+    return closed.length > 0 ? closedFinding(nameOf(endpoint), network.name, closed, mode === 'audit') : [];
   });
   return limited(findings);
 }
@@ -77,14 +67,5 @@ function closedFinding(
     severity: isAudit ? 'info' : 'warn',
     what: `no ingress rule of container "${container}" opens its published ports ${portsText(ports)}${isAudit ? ', which the mode deny would close' : ''}`,
     cure: `Add a rule with the container's port, such as "${outside}" for all clients or "${host}" for the hosts. Recreate the container with it, or store it. ${editStoredRules(network)}`,
-  };
-}
-
-function leakingFinding(container: string, ports: readonly Port[]): Finding {
-  return {
-    check: 'policy',
-    severity: 'warn',
-    what: `container "${container}" allows "host" but not "outside" on the mesh ports ${portsText(ports)}, but every client that an ingress host proxies counts as "host" there`,
-    cure: `If all clients may connect, add the rule "${ruleFor('outside', ports[0]!)}". Otherwise publish the port on one address (-p IP:PORT:PORT), or restrict it in the INPUT chain of every host.`,
   };
 }

@@ -3,6 +3,9 @@
  * the API.
  */
 import { parentPort, workerData } from 'node:worker_threads';
+import { ipFamily } from '../../../platform/config/address.ts';
+import { HOST_LINK } from '../../../platform/config/defaults.ts';
+import { LINK_ADDRESSES } from '../../gateway/link-addresses.ts';
 import { ClientFilter, NO_CLIENT_RULES } from './client-rules.ts';
 import { collectWhenIdle } from './idle-collection.ts';
 import { NO_OWN_CLIENT_RULES, OwnClients } from './own-clients.ts';
@@ -13,6 +16,10 @@ import { listenTcp } from './tcp-proxy.ts';
 import { listenUdp } from './udp-proxy.ts';
 
 const LISTEN = { tcp: listenTcp, udp: listenUdp } as const;
+const OTHER_CLIENTS = {
+  4: LINK_ADDRESSES[4].otherClients,
+  6: `${LINK_ADDRESSES[6].otherClients}%${HOST_LINK}`,
+};
 const slots = new ProxySlots(workerData as Uint32Array);
 const listeners = new Map<number, ProxyListener>();
 let filter = new ClientFilter(NO_CLIENT_RULES);
@@ -29,8 +36,11 @@ async function listen(request: ProxyRequest & { readonly op: 'listen' }): Promis
       at,
       target,
       slots,
-      (client, to) => filter.admits(client, protocol, to),
-      (client, to) => ownClients.sourceFor(client, protocol, to),
+      (client, to) => filter.treatmentOf(client, protocol, to) !== 'denied',
+      (client, to) =>
+        filter.treatmentOf(client, protocol, to) === 'as-outside'
+          ? OTHER_CLIENTS[ipFamily(to.ip)]
+          : ownClients.sourceFor(client, protocol, to),
     );
     listeners.set(id, listener);
     return { id, port: listener.port };

@@ -32,8 +32,8 @@ export interface ProxyListener extends Listener {
   recheck(): void;
 }
 
-/** Whether network policy lets the client with this IP address reach a container's port. */
-export type Admits = (client: string, to: Address) => boolean;
+/** Whether network policy lets the client reach a container's port. */
+export type Admits = (client: Client, to: Address) => boolean;
 
 export interface Client {
   readonly ip: string;

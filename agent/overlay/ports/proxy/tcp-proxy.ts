@@ -4,7 +4,7 @@ import type { AddressInfo, Socket } from 'node:net';
 import { ipFamily } from '../../../platform/config/address.ts';
 import { freeBuffer } from './free-buffer.ts';
 import { targetIp } from './proxy.ts';
-import type { Address, Listen } from './proxy.ts';
+import type { Address, Client, Listen } from './proxy.ts';
 import type { Slot } from './proxy-slots.ts';
 
 /**
@@ -19,17 +19,17 @@ export const listenTcp: Listen = (at, target, slots, admits, sourceFor) => {
   const family = ipFamily(at.ip);
   const open = new Set<Socket>();
   const takeSlot = slots.forListener();
-  const clients = new WeakMap<Socket, string>();
+  const clients = new WeakMap<Socket, Client>();
   const to = { ip: targetIp(target, family), port: target.port };
   const server = createServer(OPTIONS, (client) => {
     // The address is missing if the client has already closed the connection.
-    const ip = client.remoteAddress ?? '';
-    const isAdmitted = admits(ip, to);
+    const ends = { ip: client.remoteAddress ?? '', localIp: client.localAddress ?? '' };
+    const isAdmitted = admits(ends, to);
     if (!isAdmitted) slots.deny();
-    clients.set(client, ip);
+    clients.set(client, ends);
     let sockets: readonly Socket[] = [];
     const slot = isAdmitted ? takeSlot(() => sockets.forEach(reset)) : undefined;
-    const source = sourceFor?.({ ip, localIp: client.localAddress ?? '' }, to);
+    const source = sourceFor?.(ends, to);
     if (slot !== undefined) sockets = [client, forward(client, to, source, slot, open)];
     else reset(client.on('error', () => undefined));
   });

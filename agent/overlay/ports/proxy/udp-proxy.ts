@@ -9,7 +9,7 @@ import { UdpListener } from '../../../platform/io/sockets/udp-listener.ts';
 import type { UdpClient } from '../../../platform/io/sockets/udp-listener.ts';
 import { freeBuffer, isWorthFreeing } from './free-buffer.ts';
 import { targetIp } from './proxy.ts';
-import type { Address, Admits, Listen, SourceFor } from './proxy.ts';
+import type { Address, Admits, Client, Listen, SourceFor } from './proxy.ts';
 import type { ProxySlots, Slot, TakeSlot } from './proxy-slots.ts';
 
 /** The same timeout as the kernel's connection tracking uses for UDP connections with replies. */
@@ -20,8 +20,7 @@ const STREAM_MS = 2_000;
 const QUEUE_MAX_BYTES = 1 << 20;
 
 interface Connection {
-  /** The client's IP address. */
-  readonly ip: string;
+  readonly client: Client;
   readonly socket: Socket;
   readonly timer: NodeJS.Timeout;
   readonly slot: Slot;
@@ -72,7 +71,7 @@ class Connections {
   }
 
   recheck(): void {
-    for (const [key, { ip }] of this.#connections) if (!this.#admits(ip, this.#to)) this.#end(key);
+    for (const [key, { client }] of this.#connections) if (!this.#admits(client, this.#to)) this.#end(key);
   }
 
   close(): void {
@@ -80,8 +79,7 @@ class Connections {
   }
 
   #open(key: string, client: UdpClient): Connection | undefined {
-    const { ip } = client;
-    if (!this.#admits(ip, this.#to)) {
+    if (!this.#admits(client, this.#to)) {
       this.#slots.deny();
       return undefined;
     }
@@ -89,7 +87,7 @@ class Connections {
     if (slot === undefined) return undefined;
     const socket = numericSocket(ipFamily(this.#to.ip));
     const timer = setTimeout(() => this.#end(key), IDLE_MS).unref();
-    const connection: Connection = { ip, socket, timer, slot, answeredMs: Infinity };
+    const connection: Connection = { client, socket, timer, slot, answeredMs: Infinity };
     socket.on('error', () => this.#end(key));
     socket.on('message', (bytes, from) => {
       if (from.address !== this.#to.ip || from.port !== this.#to.port) return;

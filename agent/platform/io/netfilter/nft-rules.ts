@@ -8,6 +8,7 @@ import type { NftElement, NftTable } from './nft-ruleset.ts';
 export const REGISTER = 1;
 export const META = {
   mark: 3,
+  iif: 4,
   iifname: 6,
   oifname: 7,
   iiftype: 8,
@@ -27,6 +28,8 @@ export const IP_HEADERS = {
   4: { protocolFamily: 2, source: 12, destination: 16, addressBytes: 4 },
   6: { protocolFamily: 10, source: 8, destination: 24, addressBytes: 16 },
 } as const;
+const NAT = { type: 1, family: 2, address: 3, firstPort: 5, lastPort: 6 } as const;
+const NAT_TYPES = { source: 0, destination: 1 } as const;
 const NFT_TABLE_F_OWNER = 2;
 const NFT_SET_MAP = 8;
 const NFT_CT_DIRECTION = 1;
@@ -213,6 +216,31 @@ export function differs(value: Uint8Array): Uint8Array {
 /** Compares bytes in network order. */
 export function atLeast(value: Uint8Array): Uint8Array {
   return compare(AT_LEAST, value);
+}
+
+/** Matches if the loaded value has one of these bits. */
+export function hasAnyBit(bits: Uint8Array): Uint8Array[] {
+  const zero = new Uint8Array(bits.length);
+  const mask = [nftU32(3, bits.length), nftValue(4, bits), nftValue(5, zero)];
+  return [expression('bitwise', [nftU32(1, REGISTER), nftU32(2, REGISTER), ...mask]), differs(zero)];
+}
+
+/** Translates one end of the connection to the loaded address. `ports` are one port, or a range. */
+export function translate(
+  which: keyof typeof NAT_TYPES,
+  family: 4 | 6,
+  ports: readonly number[] = [],
+): Uint8Array[] {
+  const registerOf = (index: number): number => REGISTER + 1 + index;
+  return [
+    ...ports.map((port, index) => constant(portBytes(port), registerOf(index))),
+    expression('nat', [
+      nftU32(NAT.type, NAT_TYPES[which]),
+      nftU32(NAT.family, IP_HEADERS[family].protocolFamily),
+      nftU32(NAT.address, REGISTER),
+      ...ports.map((_, index) => nftU32(index === 0 ? NAT.firstPort : NAT.lastPort, registerOf(index))),
+    ]),
+  ];
 }
 
 /** Matches if the loaded key is in the named set. */

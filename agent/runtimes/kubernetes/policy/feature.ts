@@ -26,7 +26,7 @@ import type { PodReference, Pods } from '../../cni/pods.ts';
 import type { ClusterObjects } from './cluster-objects.ts';
 import { NAMES_SHOWN, POD_ROWS_MAX, compile } from './compiler.ts';
 import type { PodResult } from './compiler.ts';
-import { bypassedPods, closedPod, omittedRows, pendingPod, unreadablePolicies } from './findings.ts';
+import { closedPod, omittedRows, pendingPod, unreadablePolicies } from './findings.ts';
 import { namespaceId, podId } from './objects.ts';
 import { PodCheck, UNKNOWN_POD } from './pod-check.ts';
 import type { CheckedPod } from './pod-check.ts';
@@ -117,7 +117,6 @@ export class PodPolicies implements Feature, Pods {
 
   findings(): Finding[] {
     const state = this.#options.objects.state([]);
-    const podNames = new Map(this.#localPods().map((endpoint) => [idOf(endpoint)!, podNameOf(endpoint)]));
     const ofPods = this.#localPods().flatMap((endpoint) => {
       const { pending } = endpoint.policy!;
       const result = this.#results.get(idOf(endpoint)!);
@@ -127,11 +126,7 @@ export class PodPolicies implements Feature, Pods {
       const isLate = pending !== undefined && wallMs() - endpoint.sinceMs >= this.#waitMs;
       return isLate ? pendingPod(name, pending) : [];
     });
-    return [
-      ...limited(ofPods),
-      ...limited(bypassedPods(state, podNames)),
-      ...limited(unreadablePolicies(state.policies)),
-    ];
+    return [...limited(ofPods), ...limited(unreadablePolicies(state.policies))];
   }
 
   close(): Promise<void> {

@@ -1,10 +1,7 @@
 /** The doctor's findings about NetworkPolicy. */
 import type { Finding } from '../../../platform/base/findings/finding.ts';
-import { ClusterIndex } from './cluster-index.ts';
-import type { Backend, ClusterState } from './cluster-index.ts';
 import { nameOf } from './network-policy.ts';
-import type { NetworkPolicy, NetworkPolicyRule } from './network-policy.ts';
-import { covers } from './rule-rows.ts';
+import type { NetworkPolicy } from './network-policy.ts';
 
 const check = 'kubernetes-policy';
 
@@ -31,49 +28,6 @@ export function omittedRows(name: string, count: number): Finding {
     what: `pod ${name} cannot reach ${count} of the NodePorts, Service ports and named ports that its egress rules allow, because they need too many rules`,
     cure: 'Narrow the egress rules of its NetworkPolicies to the peers that the pod needs.',
   };
-}
-
-/**
- * Finds the Services that bypass a pod's ingress rules. kube-proxy gives the clients of a NodePort or an
- * external IP the address of the node through which they enter, and a pod accepts everything from its own
- * node. `names` has the local pods by their IDs.
- */
-export function bypassedPods(state: ClusterState, names: ReadonlyMap<string, string>): Finding[] {
-  const index = new ClusterIndex(state);
-  return state.pods.flatMap((pod) => {
-    const policies = names.has(pod.id)
-      ? index.policiesOf(pod).filter(({ rules }) => rules.in !== undefined)
-      : [];
-    if (policies.length === 0) return [];
-    const ingress = policies.flatMap(({ rules }) => rules.in!);
-    const services = (index.backends.ofPod.get(pod) ?? [])
-      .filter(
-        ({ frontend: { service, nodePort } }) =>
-          !service.isLocal && (nodePort !== undefined || service.externalIps.length > 0),
-      )
-      .filter((backend) => !isOpenToAll(ingress, backend))
-      .map(({ frontend }) => nameOf(frontend.service));
-    return [...new Set(services)].map((service): Finding => ({
-      check,
-      severity: 'warn',
-      what: `any client can reach pod ${names.get(pod.id)!} through Service ${service} on this node, whatever its ingress rules say, because kube-proxy gives the client the node's address`,
-      cure: 'Set "externalTrafficPolicy: Local" in the Service, or remove its NodePorts and external IPs.',
-    }));
-  });
-}
-
-/**
- * Whether the rules allow the port to every client. Clients can only use the address families of the Service.
- */
-function isOpenToAll(ingress: readonly NetworkPolicyRule[], backend: Backend): boolean {
-  const blocks = ingress
-    .filter(({ ports }) => ports.length === 0 || ports.some((each) => covers(each, backend)))
-    .flatMap((rule) => rule.blocks);
-  return backend.frontend.service.clusterIps.every(({ ip }) =>
-    blocks.some(
-      ({ cidr, except }) => cidr === (ip.includes(':') ? '::/0' : '0.0.0.0/0') && except.length === 0,
-    ),
-  );
 }
 
 export function unreadablePolicies(policies: readonly NetworkPolicy[]): Finding[] {

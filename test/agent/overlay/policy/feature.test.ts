@@ -116,7 +116,13 @@ void t.test("with host-source=gateway, a pod's own Node includes the gateway add
   const { definitions, policyNetworks, policy, members } = await start(test);
   const sets = setsOf(test, {
     networks: policyNetworks,
-    hosts: { addresses: new Map(), ownAddresses: ['192.0.2.1'], lans: [], ownerOf: () => undefined },
+    hosts: {
+      addresses: new Map(),
+      ownAddresses: ['192.0.2.1'],
+      lans: [],
+      ownerOf: () => undefined,
+      originOf: () => undefined,
+    },
     dataplane: policy,
   });
   sets.acquire([THIS_HOST]);
@@ -147,7 +153,13 @@ void t.test('a member of a named set counts only from the host that owns it', as
   const sets = setsOf(test, {
     index: { holders: () => holders },
     networks: policyNetworks,
-    hosts: { addresses: new Map(), ownAddresses: [], lans: [], ownerOf: (host) => owners.get(host) },
+    hosts: {
+      addresses: new Map(),
+      ownAddresses: [],
+      lans: [],
+      ownerOf: (host) => owners.get(host),
+      originOf: () => undefined,
+    },
     dataplane: policy,
   });
   const web = setKey({ kind: 'name', network: shop.id, name: 'web' });

@@ -1,6 +1,7 @@
 import t from 'tap';
 import { Hosts } from '../../../../agent/overlay/policy/hosts.ts';
 import { Signal } from '../../../../agent/platform/base/signal.ts';
+import { STAND_INS } from '../../../../proto/policy/classes.ts';
 import { SeededRng, below } from '../../../../proto/rng.ts';
 import { encodeMeta } from '../../../../proto/swim/meta.ts';
 import { testSeed } from '../../../seed.ts';
@@ -105,3 +106,19 @@ void t.test('a new prefix length of an own address is a change of the addresses'
   unwatch();
   test.notOk(interfaces.isWatched);
 });
+
+void t.test(
+  "a host's address counts only from that host, unless several hosts send from it",
+  async (test) => {
+    const { hosts, set, interfaces } = cluster();
+    test.teardown(hosts.watch(() => undefined));
+    set('self', 1);
+    set('a', 2);
+    interfaces.emit(['192.0.2.1/24', `${STAND_INS[4]}/32`]);
+    test.strictSame([hosts.originOf('192.0.2.1'), hosts.originOf('192.0.2.2')], ['host-link', 2]);
+    test.notOk(hosts.addresses.has(STAND_INS[4]), 'the stand-in address belongs to no host');
+
+    test.match(hosts.update(set('b', 2)), { addresses: true });
+    test.equal(hosts.originOf('192.0.2.2'), undefined);
+  },
+);

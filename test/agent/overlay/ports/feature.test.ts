@@ -37,6 +37,7 @@ function setUp(
     endpoints,
     gateway: {
       showsBackends: () => true,
+      dockerBridges: [],
       refresh: async () => undefined,
       setPortForwarding: () => undefined,
       whyNoGateway: () => (exits.length === 0 ? OVERLAP : undefined),
@@ -75,6 +76,7 @@ function setUp(
     source: () => '192.0.2.1',
     hostSources: () => ({ networks: [] }),
     hasHostLink,
+    policedSubnets: () => [],
     hasHairpin: false,
     log,
     ...more,

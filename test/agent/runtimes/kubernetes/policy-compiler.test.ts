@@ -5,7 +5,6 @@
 import t from 'tap';
 import { compile } from '../../../../agent/runtimes/kubernetes/policy/compiler.ts';
 import type { Compilation } from '../../../../agent/runtimes/kubernetes/policy/compiler.ts';
-import { bypassedPods } from '../../../../agent/runtimes/kubernetes/policy/findings.ts';
 import { networkPolicySchema } from '../../../../agent/runtimes/kubernetes/policy/network-policy.ts';
 import { podId, podSchema } from '../../../../agent/runtimes/kubernetes/policy/objects.ts';
 import type { CompiledRules } from '../../../../proto/policy/declared.ts';
@@ -22,7 +21,7 @@ import {
   uidOf,
   verdictOf,
 } from './policy-objects.ts';
-import type { Objects, TestPod, TestPort } from './policy-objects.ts';
+import type { Objects, TestPod } from './policy-objects.ts';
 
 const WEB: TestPod = {
   namespace: 'shop',
@@ -182,30 +181,6 @@ void t.test('an address that two pods report opens no NodePort', async (t) => {
   t.ok(passes([WEB, DB]));
   t.notOk(passes([WEB, { ...WEB, name: 'successor', ips: DB.ips }, DB]));
 });
-
-void t.test(
-  'the doctor names a Service only if it masquerades clients that the rules would deny',
-  async (t) => {
-    const countFor = (spec: PolicySpec, port: TestPort, more: object = {}): number => {
-      const services = [serviceObject('shop', 's', { clusterIPs: ['10.96.0.1'], ports: [port], ...more })];
-      const slices = [sliceObject('shop', 's', [{ port: 80 }], WEB.ips)];
-      const policies = [policyObject('shop', 'p', spec)];
-      const state = stateOf({ namespaces: { shop: {} }, pods: [podObject(WEB)], policies, services, slices });
-      return bypassedPods(state, new Map([[uidOf(WEB), 'web']])).length;
-    };
-    const nodePort = { port: 8080, nodePort: 30_000 };
-    t.equal(countFor({}, nodePort), 1);
-    t.equal(countFor({}, { port: 8080 }, { externalIPs: ['203.0.113.1'] }), 1);
-    t.equal(countFor({ ingress: [{ ports: [{ port: 81 }] }] }, nodePort), 1);
-    t.equal(countFor({ ingress: [{ ports: [{ port: 80 }] }] }, nodePort), 0);
-    const fromIpv4 = { ingress: [{ from: [{ ipBlock: { cidr: '0.0.0.0/0' } }], ports: [{ port: 80 }] }] };
-    t.equal(countFor(fromIpv4, nodePort), 0);
-    t.equal(countFor(fromIpv4, nodePort, { clusterIPs: ['10.96.0.1', 'fd96::1'] }), 1);
-    t.equal(countFor({ policyTypes: ['Egress'] }, nodePort), 0);
-    t.equal(countFor({}, { port: 8080 }), 0);
-    t.equal(countFor({}, nodePort, { externalTrafficPolicy: 'Local' }), 0);
-  },
-);
 
 void t.test('a pod may have 256 rows, and a long list of blocks takes one', async (t) => {
   const withPorts = (count: number): PolicySpec => ({
