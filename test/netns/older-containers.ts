@@ -1,4 +1,4 @@
-/** Gives a test host the state that an upgrade leaves, in which overlayd refuses no start of older containers. */
+/** Gives a test host the state that an upgrade leaves, in which older containers always start. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Host } from '../../agent/demo/hosts.ts';

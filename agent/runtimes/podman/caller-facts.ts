@@ -28,8 +28,8 @@ export async function completedForPodman(
 }
 
 /**
- * The service of the label with which "overlayd compose" declares replicas. The label may be the image's, so it
- * counts only for a name that the operator has given the container as an alias.
+ * The service of the label with which "overlayd compose" declares replicas. The label may be the image's, so
+ * it counts only for a name that the operator has given the container as an alias.
  */
 function aliasedService(
   labels: StoredContainer['labels'],

@@ -2,8 +2,8 @@
  * Reads what Podman does not tell its network plugins from Podman's own storage. Podman's API cannot replace
  * that: it may be off, and it blocks while a container starts.
  *
- * Every version of Podman has a directory for each container, whose age is the container's. The labels and the
- * DNS servers are in the SQLite database, which new installations have since Podman 4.8.
+ * Every version of Podman has a directory for each container, whose age is the container's. The labels and
+ * the DNS servers are in the SQLite database, which new installations have since Podman 4.8.
  */
 import { existsSync, readFileSync, readdirSync, statSync } from 'node:fs';
 import { join } from 'node:path';

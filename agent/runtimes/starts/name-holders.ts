@@ -20,7 +20,7 @@ import type { ForwardingView } from '../../../proto/view/forwarding.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import type { Log } from '../../platform/base/log.ts';
 import type { Unwatch } from '../../platform/base/signal.ts';
-import { SMALL_REQUESTS_AT_ONCE } from '../../cluster/gossip/ask-hosts.ts';
+import { SMALL_REQUESTS_AT_ONCE, askHosts } from '../../cluster/gossip/ask-hosts.ts';
 import type { Gossip } from '../../cluster/gossip/gossip.ts';
 import { PeerRpc } from '../../cluster/gossip/peer-rpc.ts';
 import type { Endpoint, EndpointSource } from '../../overlay/endpoints/endpoint.ts';
@@ -112,8 +112,8 @@ export class NameHolders {
   }
 
   /**
-   * Holds the name while `attach` runs, and afterwards for as long as the endpoint exists. If another container
-   * holds it, this rejects with the result of `refusal` instead. Without `refusal`, no host is asked.
+   * Holds the name while `attach` runs, and afterwards for as long as the endpoint exists. If another
+   * container holds it, this rejects with the result of `refusal`. Without `refusal`, no host is asked.
    */
   async claim<T>(
     wanted: NameClaim,
@@ -159,10 +159,10 @@ export class NameHolders {
     const local = await this.#localHolder(request, earlier, isOther);
     if (local !== undefined) return { ...local, host: this.#options.self };
 
-    const holders = await Promise.all(
-      this.#hostsToAsk(claim).map((host) => this.#holderOn(host, claim, request)),
-    );
-    return holders.find((holder) => holder !== undefined);
+    const hosts = this.#hostsToAsk(claim);
+    const ask = (host: string): Promise<NameHolder | undefined> => this.#holderOn(host, claim, request);
+    const [holder] = (await askHosts(hosts, { ask, atOnce: hosts.length })).answers.values();
+    return holder;
   }
 
   /** A small cluster is asked completely, because the records may not show yet that a host is attached. */

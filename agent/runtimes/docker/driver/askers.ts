@@ -76,7 +76,7 @@ export class AskingContainers {
     return (await starting(docker, found, patienceAfter(now() - startMs))).length > 0;
   }
 
-  /** The result of requests that Docker answers during a start, or undefined if they fail or take too long. */
+  /** The result of requests that Docker answers during a start, or undefined if they fail or are slow. */
   async unlessSilent<T>(requests: (signal: AbortSignal) => Promise<T>): Promise<T | undefined> {
     const { isDockerUp, now, log } = this.#deps;
     if (this.#isSilent() && !isDockerUp()) return undefined;
