@@ -231,8 +231,8 @@ export const SYMPTOMS: readonly Symptom[] = [
         'Publish a port: `overlayd services publish web 8080:80` opens it on every host; see [mesh ports](ports.md#mesh-ports).',
       ],
       [
-        'Unrelated containers share the name, for example two Compose projects with the same name.',
-        'Give the projects [a network each](docker.md#the-same-name-on-several-hosts).',
+        'The name is kept for a stopped container, although a copy of it or a container of another Compose project has the name too.',
+        'Start that container; see [two containers of one name](../reference/names.md#two-containers-of-one-name).',
       ],
     ],
   },

@@ -47,7 +47,7 @@ async function endAfterSync(parts: Parts, stopping: AbortSignal): Promise<void> 
 
   const isInUse = endpoints.list().length > 0 || hasMeshRoute();
   if (isInUse) {
-    void waitFor(() => hasFirstSync(gossip, state) && !namesCache.view.isAwaitingRecords).then(async () => {
+    void waitFor(() => hasFirstSync(gossip, state) && !namesCache.isAwaitingRecords).then(async () => {
       await sleep(SETTLE_MS, undefined, { ref: false });
       if (!stopping.aborted) allowErrors();
     });

@@ -4,8 +4,11 @@
  *
  *   u8[16] virtual IP @0 (IPv4-mapped) · u32 network + 1 @16 (0 if free) · u32 protocol << 16 | port @20 (0
  *   is a wildcard) u32 next in the hash chain by full key @24, next in the hash chain by address @28, first
- *   backend @32 (each as index + 1) u64 total connections @40 · u32 open connections @48
- *   (connection-counts.ts)
+ *   backend @32 (each as index + 1) · u32 open connections @36 (connection-counts.ts) · u64 total connections
+ *   @40 · u8[16] client @48 (IPv4-mapped, or all zeros for every client)
+ *
+ * A row with a client gives that client its own backends. It replaces the common row of the same virtual IP
+ * for all ports, which still counts the client's connections.
  */
 import {
   HOST_NETWORK,
@@ -20,15 +23,16 @@ import { balancedConnectionsExist } from './connection';
 import { gatewayCovers, gatewayOf } from './gateway';
 import { isMapped } from './neighbour';
 import { NETWORK_SERVICES, networkAt, networkCount, networkExists } from './network';
-import { addressTag, invalidate } from './flow-cache/tags';
+import { addressTag, backendsTag, invalidate } from './flow-cache/tags';
 
 const NETWORK: usize = 16;
 const PORT: usize = 20;
 const NEXT_OF_KEY: usize = 24;
 const NEXT_OF_ADDRESS: usize = 28;
 export const SERVICE_BACKENDS: usize = 32;
+export const SERVICE_OPEN: usize = 36;
 export const SERVICE_CONNECTIONS: usize = 40;
-export const SERVICE_OPEN: usize = 48;
+const CLIENT: usize = 48;
 
 /** The prefix fd8e:6f76:6c64::/48, as a little-endian load. */
 const VIRTUAL_PREFIX_IPV6: u64 = 0x646c766f8efd;
@@ -47,40 +51,76 @@ export function serviceNetwork(row: usize): u32 {
   return load<u32>(row, NETWORK) - 1;
 }
 
+function hasClient(row: usize): bool {
+  return (load<u64>(row, CLIENT) | load<u64>(row, CLIENT + 8)) != 0;
+}
+
+/** The common row that a client's own row replaces, or else the row itself. */
+export function commonService(row: usize): usize {
+  if (!hasClient(row)) return row;
+  const common = findKey(serviceNetwork(row), load<u64>(row), load<u64>(row, 8), 0, 0, 0);
+  return common ? common : row;
+}
+
 /** Counts a new connection to the service. */
-export function serviceCount(row: usize): void {
+export function serviceCount(service: usize): void {
+  const row = commonService(service);
   store<u64>(row, load<u64>(row, SERVICE_CONNECTIONS) + 1, SERVICE_CONNECTIONS);
 }
 
 /**
  * Returns the head of the key's hash chain. Chains by address use another link field, so they get the odd
- * buckets.
+ * buckets. `client` is the low half of the client's address, or 0.
  */
-function listOf(high: u64, low: u64, port: u32): usize {
-  const pair = (hashMore(hashMore(hash(port), high), low) >> 40) as u32;
+function listOf(high: u64, low: u64, port: u32, client: u64): usize {
+  const pair = (hashMore(hashMore(hash(client ^ (port as u64)), high), low) >> 40) as u32;
   const bucket = (pair << 1) | (port == ANY_PORT ? 1 : 0);
   return SERVICE_BUCKET_BASE + ((bucket & (SERVICE_BUCKETS - 1)) << 2);
 }
 
-function find(network: u32, high: u64, low: u64, port: u32, next: usize): usize {
-  let found = load<u32>(listOf(high, low, port));
+function hasAddress(row: usize, network: u32, high: u64, low: u64): bool {
+  return load<u64>(row, 8) == low && load<u64>(row) == high && serviceNetwork(row) == network;
+}
+
+function findKey(network: u32, high: u64, low: u64, port: u32, clientHigh: u64, clientLow: u64): usize {
+  let found = load<u32>(listOf(high, low, port, clientLow));
   while (found) {
     const row = serviceAt(found - 1);
-    const isPort = port == ANY_PORT || load<u32>(row, PORT) == port;
-    if (isPort && load<u64>(row, 8) == low && load<u64>(row) == high && serviceNetwork(row) == network)
-      return row;
-    found = load<u32>(row + next);
+    const isClient = load<u64>(row, CLIENT + 8) == clientLow && load<u64>(row, CLIENT) == clientHigh;
+    if (isClient && load<u32>(row, PORT) == port && hasAddress(row, network, high, low)) return row;
+    found = load<u32>(row, NEXT_OF_KEY);
   }
   return 0;
 }
 
-/** Returns the most specific service for an address, protocol and port, or 0 if none matches. */
+function hasService(network: u32, high: u64, low: u64): bool {
+  let found = load<u32>(listOf(high, low, ANY_PORT, 0));
+  while (found && !hasAddress(serviceAt(found - 1), network, high, low))
+    found = load<u32>(serviceAt(found - 1), NEXT_OF_ADDRESS);
+  return found != 0;
+}
+
+/** Returns the most specific common service for an address, protocol and port, or 0 if none matches. */
 export function serviceFind(network: u32, high: u64, low: u64, protocol: u32, port: u32): usize {
   const kind = protocol << 16;
-  let row = find(network, high, low, kind | port, NEXT_OF_KEY);
-  if (!row) row = find(network, high, low, kind, NEXT_OF_KEY);
-  if (!row) row = find(network, high, low, port, NEXT_OF_KEY);
-  return row ? row : find(network, high, low, 0, NEXT_OF_KEY);
+  let row = findKey(network, high, low, kind | port, 0, 0);
+  if (!row) row = findKey(network, high, low, kind, 0, 0);
+  if (!row) row = findKey(network, high, low, port, 0, 0);
+  return row ? row : findKey(network, high, low, 0, 0, 0);
+}
+
+/** Like `serviceFind`, but the client's own row comes first. */
+export function serviceFindFor(
+  network: u32,
+  high: u64,
+  low: u64,
+  protocol: u32,
+  port: u32,
+  clientHigh: u64,
+  clientLow: u64,
+): usize {
+  const own = findKey(network, high, low, 0, clientHigh, clientLow);
+  return own ? own : serviceFind(network, high, low, protocol, port);
 }
 
 /**
@@ -115,36 +155,49 @@ export function isServiceAddress(network: u32, high: u64, low: u64): bool {
     if (gateway ? !gatewayCovers(gateway, high, low) : networkUsesServices(network)) return true;
   }
   if (load<u32>(networkAt(network), NETWORK_SERVICES) == 0) return false;
-  return find(network, high, low, ANY_PORT, NEXT_OF_ADDRESS) != 0;
+  return hasService(network, high, low);
+}
+
+function listOfRow(row: usize, port: u32): usize {
+  return listOf(load<u64>(row), load<u64>(row, 8), port, port == ANY_PORT ? 0 : load<u64>(row, CLIENT + 8));
 }
 
 function link(row: usize, port: u32, next: usize): void {
-  const list = listOf(load<u64>(row), load<u64>(row, 8), port);
+  const list = listOfRow(row, port);
   store<u32>(row + next, load<u32>(list));
   store<u32>(list, ((row as u32) - SERVICE_BASE) / SERVICE_SIZE + 1);
 }
 
 function unlink(row: usize, port: u32, next: usize): void {
-  let at = listOf(load<u64>(row), load<u64>(row, 8), port);
+  let at = listOfRow(row, port);
   while (serviceAt(load<u32>(at) - 1) != row) at = serviceAt(load<u32>(at) - 1) + next;
   store<u32>(at, load<u32>(row + next));
 }
 
 /**
- * Adds or updates a service, and keeps its backends. `ip` points to 16 bytes. Returns false if an argument is
- * out of range.
+ * Adds or updates a service, and keeps its backends. `ip` and `client` point to 16 bytes. Returns false if an
+ * argument is out of range.
  */
-export function servicePut(service: u32, network: u32, ip: usize, protocol: u32, port: u32): bool {
+export function servicePut(
+  service: u32,
+  network: u32,
+  ip: usize,
+  protocol: u32,
+  port: u32,
+  client: usize,
+): bool {
   if (service >= SERVICE_MAX || protocol > 0xff || port > 0xffff) return false;
   if (!networkExists(network) && network != HOST_NETWORK) return false;
   const row = serviceAt(service);
   if (serviceExists(service)) {
     const isSamePort = load<u32>(row, PORT) == ((protocol << 16) | port);
-    if (isSamePort && serviceNetwork(row) == network && equal(row, ip, 16)) return true;
+    const isSameClient = equal(row + CLIENT, client, 16);
+    if (isSamePort && isSameClient && serviceNetwork(row) == network && equal(row, ip, 16)) return true;
     leave(row);
   }
   store<u64>(row, load<u64>(ip));
   store<u64>(row, load<u64>(ip, 8), 8);
+  memory.copy(row + CLIENT, client, 16);
   store<u32>(row, network + 1, NETWORK);
   store<u32>(row, (protocol << 16) | port, PORT);
   link(row, load<u32>(row, PORT), NEXT_OF_KEY);
@@ -156,6 +209,8 @@ export function servicePut(service: u32, network: u32, ip: usize, protocol: u32,
 
 function invalidateService(row: usize): void {
   invalidate(addressTag(serviceNetwork(row), load<u64>(row), load<u64>(row, 8)));
+  // The client's cached choices may lead to the backends of the common row.
+  if (hasClient(row)) invalidate(backendsTag(commonService(row)));
 }
 
 function leave(row: usize): void {

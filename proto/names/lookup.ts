@@ -6,6 +6,7 @@
  * Docker assumes that one person names all containers, but a worker may name only those of its own networks.
  * So unlike in Docker, NAME.NETWORK means only that network, and a worker's name gives way to the networks
  * that the worker was not given. NETWORK may also differ in case, as everywhere else in DNS.
+ * And the name of another Compose project gives way to a network on which the client's own project has it.
  */
 import { bytesToIp } from '../address.ts';
 import { fromHex } from '../bytes.ts';
@@ -31,6 +32,10 @@ export interface NamedNetwork {
   readonly overlay?: string;
   /** Whether all containers with this name are on workers that were not given the other network. */
   readonly yieldsTo?: (name: string, other: NamedNetwork) => boolean;
+  /** Whether the client's Compose project has this name here, even if its container is not running. */
+  readonly isOwnProjects?: (name: string) => boolean;
+  /** Whether all containers with this name belong to other Compose projects than the client. */
+  readonly isOtherProjects?: (name: string) => boolean;
 }
 
 /** A name that exists on a network. */
@@ -102,8 +107,21 @@ function findOn(
     ...networks.flatMap((network) => on(network, network.links?.get(name))),
     ...networks.flatMap((network) => on(network, network.links?.has(name) === true ? undefined : name)),
   ].filter((found) => !yields(found, within));
-  const rivals = all.map(({ network }) => network);
-  return all.find((found) => !yields(found, rivals)) ?? all[0];
+  const own = all.filter((found) => !isLeftToProject(found, networks));
+  // An unknown name would be forwarded to Docker's resolver, which may know the other project's container.
+  if (own.length === 0) return all[0] && { ...all[0], match: [] };
+
+  const rivals = own.map(({ network }) => network);
+  return own.find((found) => !yields(found, rivals)) ?? own[0];
+}
+
+/** Whether the name belongs to other projects here, and to the client's project on another network. */
+export function isLeftToProject(
+  { network, name }: Pick<FoundName, 'network' | 'name'>,
+  networks: readonly NamedNetwork[],
+): boolean {
+  const isOwnElsewhere = networks.some((other) => other !== network && other.isOwnProjects?.(name));
+  return isOwnElsewhere && network.isOwnProjects?.(name) !== true && network.isOtherProjects?.(name) === true;
 }
 
 /** Returns NAME.NETWORK for a name under `in-addr.arpa` or `ip6.arpa`. */

@@ -5,13 +5,12 @@
  * endpoint's host. So a name never stays with an address that has moved or was given to another container. A
  * change costs time in proportion to the addresses that it affects.
  */
-import { WireError } from '../bytes.ts';
 import { TABLE } from '../state/interface.ts';
 import type { StateChange, StateNode } from '../state/interface.ts';
-import { macKeyHex, macOfKeyHex } from '../state/values/mac.ts';
+import { macOfKeyHex } from '../state/values/mac.ts';
 import type { ForwardingView } from '../view/forwarding.ts';
 import type { PolicyNames } from './declared.ts';
-import { decodeNames, keysOf } from './names-record.ts';
+import { keysOf, readNames } from './names-record.ts';
 
 /** The endpoint that owns an address. */
 export interface Holder {
@@ -101,15 +100,7 @@ export class NameIndex {
     const best = this.#view.ipOwner(vni, ip);
     if (best === undefined) return undefined;
     const { owner: host, mac } = best;
-    const claim = this.#source
-      .claims(vni, TABLE.policyNames, macKeyHex(mac))
-      .find(({ owner }) => owner === host);
-    try {
-      const names = claim && decodeNames(claim.value);
-      return names && { host, mac, names, keys: keysOf(names) };
-    } catch (error) {
-      if (error instanceof WireError) return undefined;
-      throw error;
-    }
+    const names = readNames(this.#source, { vni, mac, owner: host });
+    return names && { host, mac, names, keys: keysOf(names) };
   }
 }

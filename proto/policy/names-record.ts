@@ -6,7 +6,10 @@
  * The kinds are numbered as in KINDS, from 1. Readers skip names of other kinds, and ignore bytes after the
  * last name. The record counts only while its owner also has the winning endpoint record of the MAC.
  */
-import { ByteReader, ByteWriter, encodeText } from '../bytes.ts';
+import { ByteReader, ByteWriter, WireError, encodeText } from '../bytes.ts';
+import { TABLE } from '../state/interface.ts';
+import type { StateNode } from '../state/interface.ts';
+import { macKeyHex } from '../state/values/mac.ts';
 import type { PolicyNames } from './declared.ts';
 import { NAME_MAX, policyName, projectName } from './rules.ts';
 
@@ -82,4 +85,18 @@ export function decodeNames(value: Uint8Array): PolicyNames {
   const r = new ByteReader(value);
   const entries = Array.from({ length: r.u8() }, () => [KINDS[r.u8() - 1], r.text(VALUE_MAX_BYTES)] as const);
   return namesOf(entries.filter((entry): entry is Entry => entry[0] !== undefined));
+}
+
+/** The names that a host announces for a MAC. A malformed record counts as missing. */
+export function readNames(
+  source: Pick<StateNode, 'claims'>,
+  { vni, mac, owner }: { readonly vni: number; readonly mac: number; readonly owner: string },
+): PolicyNames | undefined {
+  const claim = source.claims(vni, TABLE.policyNames, macKeyHex(mac)).find((each) => each.owner === owner);
+  try {
+    return claim && decodeNames(claim.value);
+  } catch (error) {
+    if (error instanceof WireError) return undefined;
+    throw error;
+  }
 }

@@ -121,7 +121,7 @@ function candidateFor(vni: number, name: string, sharing: readonly Winner[]): Ca
  * Endpoints on hosts that are down do not count, because a container that has moved stays listed on its old
  * host for a while.
  */
-function isService(name: string, sharing: readonly Winner[]): boolean {
+export function isService(name: string, sharing: readonly Winner[]): boolean {
   return (
     sharing.filter(({ held }) => !held).length > 1 ||
     sharing.some(({ role, aliases }) => role?.isLabelled === true && aliases?.[0] === name)

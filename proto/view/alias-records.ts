@@ -17,7 +17,7 @@ type AliasFields = Pick<EndpointValue, 'aliases' | 'aliasRecords'>;
 
 /** True if a change may have changed an endpoint or its names. */
 export function isEndpointChange({ table }: StateChange): boolean {
-  return table === TABLE.endpoint || table === TABLE.aliases;
+  return table === TABLE.endpoint || table === TABLE.aliases || table === TABLE.policyNames;
 }
 
 export class AliasWriter {

@@ -78,6 +78,7 @@ export interface AnnouncedEndpoint {
   readonly ports?: readonly PublishedPorts[];
   readonly role?: Omit<ServiceRole, 'sinceMs'>;
   readonly digest?: string | undefined;
+  readonly startedMs?: number | undefined;
 }
 
 /** An endpoint that this host announced before the daemon restarted. */
@@ -96,6 +97,7 @@ interface Local {
   readonly ports: readonly PublishedPorts[];
   readonly role: ServiceRole;
   readonly digest: string | undefined;
+  readonly startedMs: number | undefined;
   readonly ips: readonly ClaimedIp[];
   /**
    * The time at which a restored MAC is withdrawn unless it is seen. Infinity for all other MACs, because the
@@ -107,7 +109,14 @@ interface Local {
 }
 
 const AGEING_MS = 300_000;
-const UNNAMED = { name: '', aliases: [], ports: [], role: NO_ROLE, digest: undefined } as const;
+const UNNAMED = {
+  name: '',
+  aliases: [],
+  ports: [],
+  role: NO_ROLE,
+  digest: undefined,
+  startedMs: undefined,
+} as const;
 const RESTORED = { sinceMs: 0, isAssigned: false } as const;
 /** Counter names. */
 const REFUSED = 'endpoint-refused';
@@ -165,10 +174,10 @@ export class EndpointAnnouncer {
     const declared = this.#declared.get(vni)?.get(mac);
     const ips =
       local?.ips ?? (declared ? this.#addresses.assign(vni, mac, declared.ips) : this.#rivalIps(vni, mac));
-    const { name, aliases = [], ports = [], digest } = local ?? declared ?? UNNAMED;
+    const { name, aliases = [], ports = [], digest, startedMs } = local ?? declared ?? UNNAMED;
     const role = local?.role ?? { ...NO_ROLE, ...declared?.role };
     const seen = { mobility: mobilityAfter(rival), confirmByMs: Infinity, isSeen: true };
-    this.#write(now, vni, mac, { name, aliases, ports, role, digest, ips, ...seen });
+    this.#write(now, vni, mac, { name, aliases, ports, role, digest, startedMs, ips, ...seen });
   }
 
   /**
@@ -176,7 +185,7 @@ export class EndpointAnnouncer {
    * lists that exceed the limits of a record are truncated. Malformed addresses are omitted and counted.
    */
   announce(now: number, vni: number, mac: number, announced: AnnouncedEndpoint): void {
-    const { ips, name, aliases = [], ports = [], role, digest } = announced;
+    const { ips, name, aliases = [], ports = [], role, digest, startedMs } = announced;
     const texts = ips.map(canonical).filter((ip) => ip !== undefined);
     if (texts.length < ips.length) this.#count(BAD_IP);
     const declared = {
@@ -186,6 +195,7 @@ export class EndpointAnnouncer {
       ports: ports.slice(0, ENDPOINT_PORTS_MAX),
       ...(role && { role }),
       digest,
+      startedMs,
     };
     this.#declared.getOrInsertComputed(vni, () => new Map<number, AnnouncedEndpoint>()).set(mac, declared);
     this.#announceNow(now, vni, mac, declared);
@@ -216,9 +226,9 @@ export class EndpointAnnouncer {
     const others = local?.ips.filter(({ ip, isAssigned }) => !isAssigned && !declared.ips.includes(ip)) ?? [];
     const ips = [...assigned, ...others].slice(0, ENDPOINT_IPS_MAX);
     const seen = { confirmByMs: Infinity, isSeen: local?.isSeen ?? false };
-    const { name, aliases = [], ports = [], digest } = declared;
+    const { name, aliases = [], ports = [], digest, startedMs } = declared;
     const role = { ...NO_ROLE, ...declared.role, sinceMs: this.#servicesSince(vni, declared, assigned) };
-    this.#write(now, vni, mac, { mobility, name, aliases, ports, role, digest, ips, ...seen });
+    this.#write(now, vni, mac, { mobility, name, aliases, ports, role, digest, startedMs, ips, ...seen });
   }
 
   /**
@@ -499,12 +509,23 @@ export class EndpointAnnouncer {
 
   #write(now: number, vni: number, mac: number, local: Local): boolean {
     try {
-      const { mobility, name, ports, role, digest, ips: claims } = local;
+      const { mobility, name, ports, role, digest, startedMs, ips: claims } = local;
       const aliases = this.#aliases.write(now, vni, mac, local.aliases);
       const ips = claims.map(({ ip }) => ip);
       const floats = claims.some(({ ip, isAssigned }) => !isAssigned && this.#checks.has({ vni, mac, ip }));
       const flags = floats ? ENDPOINT_FLOATING : 0;
-      const value = encodeEndpoint({ mobility, ips, claims, flags, name, ...aliases, ports, role, digest });
+      const value = encodeEndpoint({
+        mobility,
+        ips,
+        claims,
+        flags,
+        name,
+        ...aliases,
+        ports,
+        role,
+        digest,
+        startedMs,
+      });
       this.#state.put(now, vni, TABLE.endpoint, macKey(mac), value);
     } catch (error) {
       if (!(error instanceof RangeError)) throw error;

@@ -43,6 +43,8 @@ export interface ForwardingOptions {
    * called foreign, and no frames are exchanged with it.
    */
   readonly resolveVni?: VniResolver;
+  /** Reads the Compose project from the policy names that a host announces for a MAC. */
+  readonly projectOf?: (key: { vni: number; mac: number; owner: string }) => string | undefined;
   /** Called for each address whose owner may have changed, when the view already shows the change. */
   readonly onAddress?: (vni: number, ip: string) => void;
 }
@@ -110,6 +112,7 @@ const EVENTS_MAX = 1_024;
 export const PEER_MAX = 4_095;
 
 export class ForwardingView {
+  readonly #projectOf: ForwardingOptions['projectOf'];
   readonly #onAddress: ForwardingOptions['onAddress'];
   readonly #source: ForwardingSource;
   readonly #self: string;
@@ -140,6 +143,7 @@ export class ForwardingView {
   constructor(options: ForwardingOptions, source: ForwardingSource) {
     this.#source = source;
     this.#self = options.self;
+    this.#projectOf = options.projectOf;
     this.#onAddress = options.onAddress;
     this.#resolveVni = options.resolveVni ?? ((): undefined => undefined);
     this.#damper = new MoveDamper(options.moveLimit ?? MOVE_LIMIT, options.moveWindowMs ?? MOVE_WINDOW_MS);
@@ -182,7 +186,7 @@ export class ForwardingView {
   handleChange(now: number, change: StateChange): void {
     if (isEndpointChange(change)) {
       const table = this.#networks.get(change.scope);
-      const macOf = change.table === TABLE.endpoint ? macOfKeyHex : macOfAliasKeyHex;
+      const macOf = change.table === TABLE.aliases ? macOfAliasKeyHex : macOfKeyHex;
       const mac = macOf(change.keyHex);
       if (table !== undefined && mac !== undefined) this.#refreshMac(now, change.scope, table, mac);
     } else if (change.scope === 0 && change.table === TABLE.vtep) {
@@ -470,8 +474,9 @@ export class ForwardingView {
     try {
       const value = decodeEndpoint(claim.value);
       const { owner, held, hlc } = claim;
-      const { name, ports = [], role, digest } = value;
+      const { name, ports = [], role, digest, startedMs } = value;
       const aliases = readAliases(this.#source, { vni, mac, owner }, value);
+      const project = name === '' ? undefined : this.#projectOf?.({ vni, mac, owner });
 
       const winner = {
         owner,
@@ -483,6 +488,8 @@ export class ForwardingView {
         ports: owner !== this.#self && this.#source.rights.isWorker(owner) ? [] : ports,
         ...(role && { role }),
         ...(digest && { digest }),
+        ...(startedMs !== undefined && { startedMs }),
+        ...(project !== undefined && { project }),
       };
       return (value.flags & ENDPOINT_FLOATING) === 0 ? winner : { ...winner, hasFloating: true };
     } catch {

@@ -25,6 +25,10 @@ export interface Winner {
   readonly role?: ServiceRole;
   /** Identifies the container's description, on a network with the option `discovery`. */
   readonly digest?: string;
+  /** The wall-clock time at which the container got this interface. */
+  readonly startedMs?: number;
+  /** The container's Compose project, if its host announces one. */
+  readonly project?: string;
   /**
    * The endpoint claims a floating address. The record does not tell which of its unassigned addresses that
    * is.

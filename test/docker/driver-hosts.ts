@@ -34,6 +34,13 @@ export function dockerTest(name: string, body: (t: Test) => Promise<void>): void
   rootTest(name, testbedProblem()?.message ?? engineProblem(), body);
 }
 
+export async function untilDown(observer: Daemon, host: Host): Promise<void> {
+  await until(`${observer.host.name} sees that ${host.name} is down`, 30_000, async () => {
+    const peers = await observer.json<{ name: string; state: string }[]>('peers');
+    return !peers.some(({ name, state }) => name === host.name && state === 'alive');
+  });
+}
+
 export class DriverHosts {
   readonly testbed: Testbed;
   readonly engines: readonly Engine[];
@@ -110,6 +117,14 @@ export class DriverHosts {
 
   async restartDaemon(index: number): Promise<void> {
     await this.startDaemon(index).ready(this.engines.length - 1);
+  }
+
+  /** Runs the step while the other hosts list this one as down, so that its containers block no name. */
+  async whileDown(index: number, step: () => Promise<unknown>): Promise<void> {
+    await this.stopDaemon(index);
+    for (const daemon of this.daemons.toSpliced(index, 1)) await untilDown(daemon, this.host(index));
+    await step();
+    await this.restartDaemon(index);
   }
 
   /** `docker network create` on every host, with `first` further words on the first one only. */

@@ -11,6 +11,7 @@ import { missing, rootTest } from '../netns/guard.ts';
 import { listen } from '../netns/policy-bed.ts';
 import { buildClients, clientsProblem, outcomesIn } from './dns-clients.ts';
 import { DocumentedCommands } from './documented.ts';
+import { untilDown } from './driver-hosts.ts';
 import { DOCKER, engineProblem } from './engine.ts';
 import { installPodman, startPodmanApi } from './podman.ts';
 import { RuntimeHost, backendsOf, runtimeProblem } from './runtime-host.ts';
@@ -319,9 +320,12 @@ rootTest('Podman 5 and Docker share networks', problem, async (t) => {
     const original = await start(docker, 'docker run -d --network blue --name twin my-server');
 
     for (const verb of ['rm', 'rename']) {
+      await docker.stopDaemon();
+      await untilDown(podman.daemon, docker.host);
       await runTwin();
-      const { what, cure = '' } = await until('the doctor warns', WAIT_MS, conflict);
-      sub.match(what, /"twin" on h1, "twin" on h2$/);
+      await docker.startDaemon().ready(1);
+      const { what, cure = '' } = await until('the doctor names the copies', WAIT_MS, conflict);
+      sub.match(what, /only the one on h2: "twin" on h1, "twin" on h2$/);
       await follow(cure, verb);
       await until(`"podman ${verb}" ends the warning`, WAIT_MS, async () => !(await conflict()));
     }
@@ -343,6 +347,22 @@ rootTest('Podman 5 and Docker share networks', problem, async (t) => {
     await until('declared replicas cause no warning', WAIT_MS, async () => !(await conflict()));
     await podman.sh('podman rm -f -t 0 twin renamed');
     await docker.sh('docker rm -f twin');
+  });
+
+  await t.test('a client reaches the containers of its own Compose project', async (sub) => {
+    const run = (name: string, project: string, alias: string): Promise<string> =>
+      start(
+        podman,
+        `podman run -d --network blue --name ${name} --network-alias ${alias} --label com.docker.compose.project=${project} --label com.docker.compose.container-number=1 my-server`,
+      );
+    const stores = [await run('first', 'shop', 'store'), await run('second', 'blog', 'store')];
+    await run('buyer', 'shop', 'front');
+
+    await docker.untilPrints(backendsOf('docker exec app', 'store'), stores.toSorted().join(' '));
+    sub.equal(await podman.sh(backendsOf('podman exec buyer', 'store')), stores[0]);
+    await podman.sh('podman stop -t 0 first');
+    await sub.rejects(podman.sh(`podman exec buyer ${fetchPage('store')}`), 'also while they are stopped');
+    await podman.sh('podman rm -f -t 0 first second buyer');
   });
 
   await t.test('the options of a network are rules, and a label is reported as ignored', async (sub) => {

@@ -31,6 +31,11 @@ async function fetches(t: Test, from: DockerContainer, url: string, page: string
   );
 }
 
+async function reachesOnly(t: Test, from: DockerContainer, name: string, page: string): Promise<void> {
+  const pages = await from.docker('sh', '-c', `for i in 1 2 3 4 5 6; do timeout 5 wget -qO- ${name}; done`);
+  t.same(pages.split('\n'), Array(6).fill(page), `${from.name} reaches only ${page} as ${name}`);
+}
+
 rootTest('the hosts of a closed cluster are upgraded one by one', PROBLEM, upgradeOneHost);
 for (const access of withSoak(['keyring'], ['open']))
   rootTest(`the hosts of a cluster with the access "${access}" are upgraded together`, PROBLEM, (t) =>
@@ -54,6 +59,21 @@ async function upgradeOneHost(t: Test): Promise<void> {
   });
   const newVault = await current.run('vault2', 'red');
   await old.run('ruled', 'blue', { args: ['--label', 'overlayd.allow=db'] });
+
+  const inProject = (project: string, service: string): { args: string[] } => ({
+    args: [
+      `--network-alias=${service}`,
+      ...[`project=${project}`, `service=${service}`, 'config-hash=1'].map(
+        (label) => `--label=com.docker.compose.${label}`,
+      ),
+    ],
+  });
+  await old.run('own', 'blue', inProject('shop', 'store'));
+  await old.run('foreign', 'blue', inProject('blog', 'store'));
+  const buyer = await current.run('buyer', 'blue', inProject('shop', 'front'));
+  // The release refuses no second copy.
+  await current.run('twin', 'blue', { says: 'original' });
+  await old.run('twin', 'blue', { says: 'copy' });
 
   const allWork = async (sub: Test): Promise<void> => {
     await fetches(sub, web, 'http://db/', 'db1');
@@ -97,11 +117,15 @@ async function upgradeOneHost(t: Test): Promise<void> {
   };
   await restart(NEW, 'a restart beside the release');
   await t.test('they all work after that restart', allWork);
+  await reachesOnly(t, buyer, 'store', 'own');
+  await reachesOnly(t, buyer, 'twin', 'original');
   await restart(OLD, 'the upgrade');
   t.notOk(hosts.daemon(OLD).process.argv.includes(released), 'the first host runs the current build');
   if (HAS_VETH) await inKernel('after the upgrade');
   await Promise.all(Object.values(streams).map((stream) => stream.close()));
   await t.test('they all work after the upgrade', allWork);
+  await reachesOnly(t, web, 'twin', 'original');
+  await old.docker('rm', '-f', 'twin');
   const later = await old.run('later', 'blue');
   t.notOk([web.ipv4, db.ipv4].includes(later.ipv4), 'a new container gets an unused address');
   await t.resolves(old.docker('start', 'ruled'), 'an older container starts despite its name and its rules');

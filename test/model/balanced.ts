@@ -28,11 +28,19 @@ export interface ServiceSpec {
   readonly address: string;
   readonly protocol?: number;
   readonly port?: number;
+  readonly client?: string;
 }
 
 export function putService(h: Harness, spec: ServiceSpec): boolean {
-  const { service = 0, network = NET, address, protocol = 0, port = 0 } = spec;
-  return h.command('SERVICE_PUT', { a: service, b: network, c: protocol * 65536 + port, ip: ip(address) });
+  const { service = 0, network = NET, address, protocol = 0, port = 0, client } = spec;
+  const own = client !== undefined && { client: ip(client) };
+  return h.command('SERVICE_PUT', {
+    a: service,
+    b: network,
+    c: protocol * 65536 + port,
+    ip: ip(address),
+    ...own,
+  });
 }
 
 export interface MemberSpec {

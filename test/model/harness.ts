@@ -48,6 +48,7 @@ interface Command {
   readonly ip?: Uint8Array;
   readonly d?: number;
   readonly sequence?: number;
+  readonly client?: Uint8Array;
 }
 
 export class Harness {
@@ -114,6 +115,7 @@ export class Harness {
     if (command.ip) bytes.set(command.ip, at + 24);
     view.setUint32(at + 40, command.d ?? 0, true);
     view.setUint32(at + 44, command.sequence ?? 0, true);
+    if (command.client) bytes.set(command.client, at + 48);
     view.setUint32(this.constant('COMMAND_HEAD'), head + 1, true);
   }
 

@@ -12,7 +12,7 @@ import { openRowMap } from '../../agent/datapath/fast-path/row-map.ts';
 import { testbedProblem } from '../../agent/demo/testbed.ts';
 import { describeMap } from '../../agent/platform/io/bpf/bpf.ts';
 import { close } from '../../agent/platform/io/libc.ts';
-import { RST, SYN, putMember } from '../model/balanced.ts';
+import { RST, SYN, putMember, putService } from '../model/balanced.ts';
 import type { Version } from '../model/balanced.ts';
 import { CorePath } from '../model/fast-path/core-path.ts';
 import {
@@ -23,7 +23,7 @@ import {
   segmentOf,
   stationAt,
 } from '../model/fast-path/service-host.ts';
-import { BACKENDS, BACKEND_PORT, MAIN, VERSIONS, putServices } from '../model/fast-path/topology.ts';
+import { BACKENDS, BACKEND_PORT, MAIN, SERVICE, VERSIONS, putServices } from '../model/fast-path/topology.ts';
 import type { Arrival, Connection } from '../model/fast-path/traffic.ts';
 import { ACK } from '../model/frame.ts';
 import { IS_SOAK } from '../soak.ts';
@@ -99,6 +99,27 @@ withHost('connections keep their backends while those change', (test, host, vers
 
   putServices(h, version);
   for (const connection of [...connections, ...later]) host.close(...connection);
+});
+
+withHost("a client's own row replaces the cached choices of the common row", (test, host, version) => {
+  const h = host.core.harness;
+  const all = BACKENDS.map((each) => each[version]);
+  const row = { service: 40, network: MAIN };
+  const restrict = (client: string): void => {
+    putService(h, { ...row, address: SERVICE[version], client });
+    putMember(h, 0, all[2]!, { ...row, port: BACKEND_PORT });
+  };
+  const reached = (firstPort: number): Set<string> => new Set(backendsOf(openAll(host, version, firstPort)));
+
+  restrict(all[0]!);
+  test.same(reached(PORT), new Set(all), "another client's row");
+  const before = totalOf(host, version);
+  restrict(requestFrom(version, PORT).ends.source!);
+  for (const port of [PORT + 100, PORT + 200]) test.same(reached(port), new Set([all[2]]));
+  test.equal(totalOf(host, version) - before, 2 * all.length, 'the common row counts the connections');
+
+  h.command('SERVICE_DEL', { a: row.service });
+  test.same(reached(PORT + 300), new Set(all));
 });
 
 withHost('a refused connection moves to another backend', (test, host, version) => {

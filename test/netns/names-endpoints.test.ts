@@ -47,6 +47,7 @@ rootTest('DNS follows the endpoints', testbedProblem()?.message ?? missing(['dig
     rights: { isWorker: () => false, mayUseNetwork: () => true },
     services: {
       resolve: (_network, name, vni) => (name === 'db' ? [vni === 7 ? '240.8.0.1' : '10.0.0.2'] : undefined),
+      isClaimed: () => false,
       reverse: () => undefined,
       endpoints: () => [],
     },

@@ -76,7 +76,7 @@ class Scene {
       hasOutboundAccess: () => true,
       self: 'h1',
       rights: { isWorker: () => false, mayUseNetwork: () => true },
-      services: { resolve, reverse: () => undefined, endpoints: () => [] },
+      services: { resolve, isClaimed: () => false, reverse: () => undefined, endpoints: () => [] },
       descriptors,
       log: recordingLog().log,
     });

@@ -98,7 +98,7 @@ dockerTest('mishaps with containers on two hosts', async (t) => {
       what: /have the same name, .*: "db" on h1, "db" on h2$/,
       at: h2,
       others: [h1],
-      mishap: () => two.run('db', 'blue', { says: 'other' }),
+      mishap: () => hosts.whileDown(0, () => two.run('db', 'blue', { says: 'other' })),
       works: async () => {
         const twelve = 'for i in 1 2 3 4 5 6 7 8 9 10 11 12; do timeout 2 wget -qO- db; done';
         return (await h2.attempt(`docker exec client sh -c '${twelve}'`)).stdout === 'db\n'.repeat(12);

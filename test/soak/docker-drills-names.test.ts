@@ -1,34 +1,29 @@
-/** Drills for the further fixes of unrelated containers under one name. */
+/** Drills for the further fixes of two containers of one name. */
 import { until } from '../../agent/demo/process.ts';
 import { SHOP, compose, composeTest, createNetwork, startShop } from '../drills/compose-hosts.ts';
-import type { Project } from '../drills/compose-hosts.ts';
 import { runDrill } from '../drills/drill.ts';
 
 const WAIT_MS = 45_000;
-const STAGING: Project = { name: 'staging', services: { db: { container_name: 'postgres' } } };
 
 composeTest('the other fixes', async (t) => {
   const { hosts, h1, h2, works } = await startShop(t);
   const onH2 = { at: h2, others: [h1], works };
 
-  await t.test('a project renames its service, after both daemons have restarted', (sub) =>
+  const startCopy = (): Promise<void> => hosts.whileDown(0, () => compose(h2, SHOP, 'up -d db'));
+
+  await t.test('the copy that the clients wait for is removed', (sub) =>
     runDrill(sub, {
       check: 'duplicate-name',
-      what: /"postgres" on h1 \(project staging\)/,
+      what: /wait for "shop.db.1" on h2/,
       ...onH2,
       mishap: async () => {
-        await compose(h1, STAGING, 'up -d');
-        for (const index of [0, 1]) {
-          await hosts.stopDaemon(index);
-          await hosts.restartDaemon(index);
-        }
-        await until('the new daemon warns', WAIT_MS, () => hosts.daemon(1).log().includes('project staging'));
+        await startCopy();
+        await until('the copies meet', WAIT_MS, async () =>
+          (await h2.attempt('overlayd doctor')).stdout.includes('same name'),
+        );
+        await compose(h2, SHOP, 'stop db');
       },
-      follow: (fix) =>
-        fix.do(/rename the service in one of them/, async () => {
-          await compose(h1, STAGING, 'down');
-          await compose(h1, { ...STAGING, services: { 'staging-db': {} } }, 'up -d');
-        }),
+      follow: (fix) => fix.type(/^docker rm/),
     }),
   );
 
@@ -37,7 +32,7 @@ composeTest('the other fixes', async (t) => {
       check: 'duplicate-name',
       what: /"shop.db.1" on h2/,
       ...onH2,
-      mishap: () => compose(h2, SHOP, 'up -d db'),
+      mishap: startCopy,
       follow: async (fix) => {
         await createNetwork(fix, h2, 'second');
         await fix.do(/move one of them there/, () => compose(h2, { ...SHOP, network: 'second' }, 'up -d db'));
@@ -46,17 +41,22 @@ composeTest('the other fixes', async (t) => {
   );
 
   await t.test('replicas are declared', (sub) => {
-    const start = (labels: readonly string[]): Promise<unknown> =>
-      Promise.all(
-        [h1, h2].map((at) => compose(at, { name: 'pool', services: { api: { labels } } }, 'up -d')),
-      );
+    const pool = (at: typeof h1, words: string, labels: readonly string[] = []): Promise<string> =>
+      compose(at, { name: 'pool', services: { api: { labels } } }, words);
     return runDrill(sub, {
       check: 'duplicate-name',
       what: /"pool.api.1" on h1, "pool.api.1" on h2/,
       ...onH2,
-      mishap: () => start([]),
+      mishap: async () => {
+        await pool(h1, 'up -d');
+        await hosts.whileDown(0, () => pool(h2, 'up -d'));
+      },
       works: () => h2.succeeds('overlayd doctor'),
-      follow: (fix) => fix.do(/the label (\S+)NAME,/, ([, key]) => start([`${key}api`])),
+      follow: (fix) =>
+        fix.do(/stop them all, and recreate each with the label (\S+)NAME,/, async ([, key]) => {
+          for (const at of [h1, h2]) await pool(at, 'stop');
+          for (const at of [h1, h2]) await pool(at, 'up -d', [`${key}api`]);
+        }),
     });
   });
 

@@ -10,6 +10,8 @@ export interface Command {
   readonly mac?: number;
   /** An IP address in text form. */
   readonly ip?: string;
+  /** A second IP address in text form. */
+  readonly client?: string | undefined;
   /** 16 raw bytes that are written into the record's IP field. */
   readonly raw?: Uint8Array;
 }

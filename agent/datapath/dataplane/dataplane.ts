@@ -223,6 +223,8 @@ export type ServiceChange =
       readonly protocol: number;
       /** The destination port, or 0 for all ports. */
       readonly port: number;
+      /** The row serves only the client with this address, for all ports, instead of the common row. */
+      readonly client?: string;
     }
   /** Also removes the service's backends. */
   | { readonly op: 'service-del'; readonly service: number };

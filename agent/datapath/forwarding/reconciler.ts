@@ -1,4 +1,5 @@
 import type { Address } from '../../../proto/env.ts';
+import { readNames } from '../../../proto/policy/names-record.ts';
 import type { StateChange, StateNode } from '../../../proto/state/interface.ts';
 import type { CheckEvent } from '../../../proto/view/address-checks.ts';
 import { EndpointAnnouncer } from '../../../proto/view/endpoints.ts';
@@ -82,7 +83,10 @@ export class Reconciler {
 
     const { self, maxPayload } = options;
     const onAddress = (vni: number, ip: string): void => this.addressChanged.emit({ vni, ip });
-    this.view = new ForwardingView({ self, maxPayload, onAddress }, state);
+    this.view = new ForwardingView(
+      { self, maxPayload, onAddress, projectOf: (key) => readNames(state, key)?.project },
+      state,
+    );
     this.#announcer = new EndpointAnnouncer(
       {
         self,

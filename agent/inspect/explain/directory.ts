@@ -2,6 +2,8 @@
 import { toHex } from '../../../proto/bytes.ts';
 import { endpointAddresses } from '../../../proto/names/endpoint-addresses.ts';
 import type { NamedNetwork } from '../../../proto/names/lookup.ts';
+import { backendsOf } from '../../../proto/services/backends.ts';
+import { identify } from '../../../proto/services/containers.ts';
 import { NetworkServices } from '../../../proto/services/services.ts';
 import type { Service } from '../../../proto/services/services.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
@@ -14,12 +16,14 @@ import type { Dataplane } from '../../datapath/dataplane/dataplane.ts';
 import type { EndpointSource } from '../../overlay/endpoints/endpoint.ts';
 import type { Links } from '../../overlay/endpoints/links.ts';
 import type { NamesFeature } from '../../overlay/names/feature.ts';
+import type { ChosenView } from '../../overlay/services/chosen-view.ts';
 import type { ExplainNetwork } from './networks.ts';
 
 export interface DirectoryOptions {
   readonly self: string;
   readonly dataplane: Pick<Dataplane, 'fdb' | 'taps'>;
-  readonly view: Pick<ForwardingView, 'endpoints' | 'winners' | 'named'>;
+  readonly view: Pick<ForwardingView, 'endpoints'>;
+  readonly chosen: Pick<ChosenView, 'winners' | 'named' | 'endpointWith'>;
   readonly state: Pick<State, 'hiddenRecords' | 'rights'>;
   readonly endpoints: Pick<EndpointSource, 'list'>;
   readonly endpointLinks: Pick<Links, 'listOpen'>;
@@ -133,7 +137,8 @@ export class Directory {
     if (network.index === undefined) return [];
     const wanted = name.toLowerCase();
     const service = this.#services(network).get(wanted);
-    if (service === undefined) return endpointAddresses(this.#options.view.named(network.vni, wanted)) ?? [];
+    if (service === undefined)
+      return endpointAddresses(this.#options.chosen.named(network.vni, wanted)) ?? [];
     const backend = service.backends.find(({ state }) => state !== 'gone') ?? service.backends[0];
     return service.addresses.length > 0 ? service.addresses : (backend?.addresses ?? []);
   }
@@ -157,8 +162,18 @@ export class Directory {
     return [...this.#services(network).values()].find(({ addresses }) => addresses.includes(ip));
   }
 
+  /** The service with only those backends that a local container reaches. */
+  reachedBy({ network: { vni }, ips: [ip = ''] }: Endpoint, service: Service): Service {
+    const { chosen } = this.#options;
+    const sender = chosen.endpointWith(vni, ip);
+    return {
+      ...service,
+      backends: backendsOf(chosen.named(vni, service.name, sender && identify(sender).project)),
+    };
+  }
+
   #services({ vni }: ExplainNetwork): ReadonlyMap<string, Service> {
-    return new NetworkServices(vni, this.#options.view).read();
+    return new NetworkServices(vni, this.#options.chosen).read();
   }
 
   #knownNetworks(): ExplainNetwork[] {

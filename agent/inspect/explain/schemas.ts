@@ -61,8 +61,6 @@ export const legSchema = z.object({
     ),
 });
 
-const warningSchema = z.object({ detail: text, fix: text });
-
 export const explanationSchema = z.object({
   from: text.describe('The source address'),
   to: text.describe('The destination address'),
@@ -74,9 +72,6 @@ export const explanationSchema = z.object({
       'deny: network policy or the isolation of networks stops the packet. Absent if a fault stops it',
     ),
   legs: z.array(legSchema),
-  warning: warningSchema
-    .optional()
-    .describe('Present if the name of the destination leads to containers that seem unrelated'),
 });
 
 /** A frame that one host would send to the next host. `frame` is in hexadecimal. */
@@ -98,7 +93,6 @@ const hopResultSchema = z.object({
   from: text.optional(),
   to: text.optional(),
   next: arrivalSchema.optional(),
-  warning: warningSchema.optional(),
   /**
    * Whether a container's packet is for this host, and its source address at the destination. `source` is
    * absent if the packet cannot reach a published port: it has no route, or is a query for overlayd's
@@ -132,7 +126,6 @@ export const responseSchema = z.union([
 export type Connection = z.infer<typeof connectionSchema>;
 export type Leg = z.infer<typeof legSchema>;
 export type Cause = Pick<Leg, 'fix'> & { readonly cause: string; readonly detail: string };
-export type Warning = z.infer<typeof warningSchema>;
 export type Location = z.infer<typeof locationSchema>;
 export type HopResult = z.infer<typeof hopResultSchema>;
 export type Explanation = z.infer<typeof explanationSchema>;

@@ -72,8 +72,10 @@ export function targetOf(directory: Directory, senders: readonly Endpoint[], to:
 function resolve(directory: Directory, senders: readonly Endpoint[], name: string): string {
   const own = senders.flatMap(({ ips }) => ips);
   const networks = [...senders.map((sender) => sender.network), ...directory.networks];
+  const resolved = resolveAsSender(directory, senders[0]!, name);
+  if (resolved?.length === 0) throw reservedName(senders[0]!, name);
   const addresses =
-    resolveAsSender(directory, senders[0]!, name) ??
+    resolved ??
     networks.map((network) => directory.addressesOf(name, network)).find(({ length }) => length > 0);
   const usable = addresses?.filter((ip) => ofFamily(own, ip) !== undefined) ?? [];
   const address = usable.find((ip) => !own.includes(ip)) ?? usable[0] ?? addresses?.[0];
@@ -96,6 +98,14 @@ function resolveAsSender(
     : 'does not resolve, because a link or the name of a network hides it';
   throw new OverlaydError('OVL_EXPLAIN', `for ${labelOf(sender)}, the name "${name}" ${result}`, {
     hint: 'Give the destination as NAME.NETWORK, or give its address.',
+    exitCode: 5,
+  });
+}
+
+function reservedName(sender: Endpoint, name: string): OverlaydError {
+  const message = `for ${labelOf(sender)}, the name "${name}" does not resolve, because it is kept for a container that is not running`;
+  return new OverlaydError('OVL_EXPLAIN', message, {
+    hint: 'Start that container. The other containers of this name are copies of it, or belong to another Compose project.',
     exitCode: 5,
   });
 }

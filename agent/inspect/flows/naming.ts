@@ -221,7 +221,8 @@ function containerEnd(name: string, names: PolicyNames, address: string): FlowEn
     name,
     service: preferred ?? name,
     ...(preferred !== undefined && { policyName: preferred }),
-    ...(names.project !== undefined && { project: names.project }),
+    // Rules can name the project only together with a Compose service, which Podman's containers lack.
+    ...(names.project !== undefined && names.compose !== undefined && { project: names.project }),
     addresses: [address],
   };
 }

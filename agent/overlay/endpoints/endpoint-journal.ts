@@ -26,6 +26,7 @@ const workloadSchema = z.object({
   name: z.string(),
   aliases: texts.exactOptional(),
   role: roleSchema.exactOptional(),
+  project: z.string().exactOptional(),
   container: z
     .object({
       id: z.string(),

@@ -124,6 +124,8 @@ export interface Workload {
   /** Further names on the endpoint's network. Workloads with a common alias form a service. */
   readonly aliases?: readonly string[];
   readonly role?: Omit<ServiceRole, 'sinceMs'>;
+  /** The Compose project, once the runtime has reported the container's labels. */
+  readonly project?: string;
   /** Absent for a machine, and until the runtime has reported the details of a started container. */
   readonly container?: Container;
 }

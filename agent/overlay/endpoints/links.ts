@@ -380,6 +380,7 @@ export class Links {
       ports,
       ...(role && { role }),
       digest: link.digest,
+      startedMs: workload && link.endpoint.sinceMs,
     });
     if (isFirst && link.port !== undefined)
       for (const ip of floating) reconciler.restoreIp(vni, link.mac, ip);

@@ -10,6 +10,7 @@ import type { Workload } from './endpoint.ts';
 export const SERVICE_LABEL = 'overlayd.service';
 export const ENDPOINT_LABEL = 'overlayd.endpoint';
 export const PREFER_LABEL = 'overlayd.prefer';
+export const COMPOSE_PROJECT = 'com.docker.compose.project';
 export const ONE_OFF_LABEL = 'com.docker.compose.oneoff';
 /** A label of a host name: RFC 1123, section 2.1, and the underscore, which containers' names have. */
 const NAME = /^[a-z0-9_]([a-z0-9_.-]{0,61}[a-z0-9_])?$/i;

@@ -1,5 +1,5 @@
 /** Reports the names that may lead a container of this host to another container than its operator means. */
-import { findName } from '../../../proto/names/lookup.ts';
+import { findName, isLeftToProject } from '../../../proto/names/lookup.ts';
 import type { FoundName, NamedNetwork } from '../../../proto/names/lookup.ts';
 import { namesOf } from '../../../proto/view/network-table.ts';
 import type { Winner } from '../../../proto/view/network-table.ts';
@@ -11,6 +11,7 @@ import type { NameSources } from './search-order.ts';
 /** A container of this host, with its networks in search order. */
 interface Client {
   readonly name: string;
+  readonly project?: string | undefined;
   readonly networks: readonly NamedNetwork[];
 }
 
@@ -20,13 +21,16 @@ type Sources = Pick<NameSources, 'self' | 'services'>;
 export function ambiguousNames(clients: readonly Client[], sources: Sources): Finding[] {
   const groups = new Map<string, Client[]>();
   for (const client of clients.filter(({ networks }) => networks.length > 1)) {
-    const key = JSON.stringify(client.networks.map(({ name, links = [] }) => [name, ...links]));
+    const key = JSON.stringify([
+      client.project,
+      client.networks.map(({ name, links = [] }) => [name, ...links]),
+    ]);
     groups.getOrInsertComputed(key, () => []).push(client);
   }
   return limited([...groups.values()].flatMap((group) => findingsOf(group, sources)));
 }
 
-/** The clients have the same networks and links. A link says which container the operator means. */
+/** The clients have the same project, networks and links. A link says what the operator means. */
 function findingsOf(clients: readonly Client[], sources: Sources): Finding[] {
   const { networks } = clients[0]!;
   const endpoints = networks.flatMap(({ overlay }) => (overlay ? sources.services.endpoints(overlay) : []));
@@ -37,6 +41,7 @@ function findingsOf(clients: readonly Client[], sources: Sources): Finding[] {
     const found = findName(name, networks);
     const hidden = networks
       .flatMap((network) => (network.addresses(name) ? { network, name } : []))
+      .filter((each) => !isLeftToProject(each, networks))
       .filter((each) => found === undefined || !isSame(found, each, sources));
     if (hidden[0] === undefined) return [];
     const result = found ? `resolves to ${describe(found, sources)}` : 'does not resolve';

@@ -15,6 +15,7 @@ import { lookUpName } from '../../../proto/names/lookup.ts';
 import type { NamedNetwork } from '../../../proto/names/lookup.ts';
 import type { Transport } from '../../../proto/names/message.ts';
 import { judgeName } from '../../../proto/policy/dns-rules.ts';
+import { identify } from '../../../proto/services/containers.ts';
 import { everySeconds } from '../../platform/base/beat.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import { findingOf, limited } from '../../platform/base/findings/finding.ts';
@@ -219,8 +220,8 @@ export class NamesFeature implements Feature {
 
     const clients = [...this.#endpoints.values()].flatMap((endpoints) => {
       const client = endpoints.findLast(({ dns, hasGatewayDns }) => dns !== undefined || hasGatewayDns);
-      const name = client?.workload?.name;
-      return client && name ? { name, networks: this.networksOf(client) } : [];
+      const { name, project } = client?.workload ? identify(client.workload) : {};
+      return client && name ? { name, project, networks: this.networksOf(client) } : [];
     });
     const ambiguous = ambiguousNames(clients, this.#options);
 

@@ -1,5 +1,6 @@
 /** Lists the networks on which the DNS queries of a network namespace are looked up, in search order. */
 import type { NamedNetwork } from '../../../proto/names/lookup.ts';
+import { identify } from '../../../proto/services/containers.ts';
 import type { StateNode } from '../../../proto/state/interface.ts';
 import type { Winner } from '../../../proto/view/network-table.ts';
 import type { Container, Endpoint, SearchedNetwork, Workload } from '../endpoints/endpoint.ts';
@@ -15,7 +16,10 @@ export interface NameSources {
       name: string,
       routedVni: number | undefined,
       own?: readonly string[],
+      client?: { readonly project: string; readonly ips: readonly string[] },
     ): readonly string[] | undefined;
+    /** Whether a container of the Compose project has the name, or had it until it stopped. */
+    isClaimed(network: string, name: string, project: string): boolean;
     reverse(network: string, ip: string): string | undefined;
     /** The endpoints that a name stands for, or all endpoints of the network. */
     endpoints(network: string, name?: string): readonly Winner[];
@@ -35,14 +39,28 @@ export function searchedNetworks(
     if ('names' in network)
       return { ...network, addresses: (name) => (network.names.has(name) ? 'upstream' : undefined) };
     const { servicesVni, ips, workload } = endpoints.find(({ id }) => id === network.endpoint) ?? {};
+    const project = workload && identify(workload).project;
+    const client = project === undefined ? undefined : { project, ips: ips ?? [] };
     return {
       ...network,
       ownAddresses: ips,
       addresses: (name) =>
-        services.resolve(network.overlay, name, servicesVni, hasName(workload, name) ? ips : undefined),
+        services.resolve(
+          network.overlay,
+          name,
+          servicesVni,
+          hasName(workload, name) ? ips : undefined,
+          client,
+        ),
       nameOf: (ip) => services.reverse(network.overlay, ip),
       yieldsTo: (name, other) =>
         services.endpoints(network.overlay, name).every(({ owner }) => lacks(owner, other)),
+      isOwnProjects: (name) => project !== undefined && services.isClaimed(network.overlay, name, project),
+      isOtherProjects: (name) =>
+        project !== undefined &&
+        services
+          .endpoints(network.overlay, name)
+          .every((each) => (identify(each).project ?? project) !== project),
     };
   });
 }

@@ -1,14 +1,14 @@
 /**
  * Keeps the policy of each local port current, and announces the policy names of its container while its
  * network has a mode. Without a mode it announces only the Compose project, which no rule matches, so that
- * other hosts can tell unrelated containers from replicas.
+ * the clients on other hosts reach their own project's containers.
  *
  * A port gets its first policy when it is opened (endpoints/links.ts). This file gives it the sets, and every
  * later policy.
  */
 import { isDeepStrictEqual } from 'node:util';
 import { MISSING_RULES, setsOf } from '../../../proto/policy/compile.ts';
-import { encodeNames } from '../../../proto/policy/names-record.ts';
+import { announcedNames, encodeNames } from '../../../proto/policy/names-record.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
 import type { StateNode } from '../../../proto/state/interface.ts';
 import { macKey } from '../../../proto/state/values/mac.ts';
@@ -137,7 +137,8 @@ export class PolicedPorts {
     dataplane.setPort(port, policed.rows);
     sets.release(setsOf(before?.policed.rows));
 
-    const value = encodeNames(mode === 'off' ? { project: policed.names.project } : policed.names);
+    const { project } = announcedNames({ project: policed.names.project ?? endpoint.workload?.project });
+    const value = encodeNames({ ...(mode !== 'off' && policed.names), project });
     let record = value && { vni, mac, value };
     if (!isDeepStrictEqual(record, before?.record)) {
       if (record?.vni !== before?.record?.vni) this.#withdraw(port, before?.record);

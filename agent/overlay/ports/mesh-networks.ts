@@ -5,7 +5,7 @@
 import type { ServicePortRecord } from '../../../proto/networks/service-ports.ts';
 import type { ResolvedNetwork } from '../../../proto/networks/resolve.ts';
 import { isAwaited, isServing, backendOf } from '../../../proto/services/backends.ts';
-import type { ForwardingView } from '../../../proto/view/forwarding.ts';
+import { yieldsName, yieldsPorts } from '../../../proto/services/copies.ts';
 import type { Winner } from '../../../proto/view/network-table.ts';
 import { PROTOCOL_NUMBERS } from '../../platform/base/ip-protocols.ts';
 import type { Endpoint } from '../endpoints/endpoint.ts';
@@ -14,6 +14,7 @@ import { definitionOf } from '../networks/definitions/definition-of.ts';
 import { gatewayObstacle } from '../networks/host-gateway.ts';
 import type { JoinedNetworks } from '../networks/local/joined.ts';
 import { optionOf } from '../networks/options.ts';
+import type { ChosenView } from '../services/chosen-view.ts';
 import type { MeshEndpoint, MeshNetwork, PortNetwork } from './mesh-ports.ts';
 
 export interface MeshSources {
@@ -21,7 +22,7 @@ export interface MeshSources {
   /** Sorted oldest first. */
   readonly networks: readonly ResolvedNetwork[];
   readonly joined: Pick<JoinedNetworks, 'list' | 'passive'>;
-  readonly view: Pick<ForwardingView, 'winners' | 'endpointWith'>;
+  readonly view: Pick<ChosenView, 'winners' | 'endpointWith'>;
   readonly services: readonly ServicePortRecord[];
   /**
    * The endpoints of this host. Their ports are taken from the store, because a replicated record lists ports
@@ -85,13 +86,20 @@ function endpointsOf(
     const published = endpoint.owner === self ? own.get(endpoint.ips[0]?.ip ?? '') : undefined;
     // The record has no name and no health until the runtime has reported the container.
     const isReported = endpoint.name !== '' || published === undefined || lacksDockerApi;
-    found.push({
+    const place = {
       host: endpoint.owner,
       ips: backend.addresses,
-      names: namesOf(endpoint),
-      ports: published === undefined ? (endpoint.ports ?? []) : publishedRanges(published),
+      ...(endpoint.owner === self && { isLocal: true as const }),
+    };
+    const names = namesOf(endpoint);
+    const ports = published === undefined ? (endpoint.ports ?? []) : publishedRanges(published);
+    // A copy keeps the ports open that it yields to another copy, but gets none of their new connections.
+    if (endpoint.yieldsTo !== undefined) found.push({ ...place, names, ports, isServing: false });
+    found.push({
+      ...place,
+      names: names.filter((name) => !yieldsName(endpoint, name)),
+      ports: ports.filter((range) => !yieldsPorts(endpoint, range)),
       isServing: isReported && isServing(backend),
-      ...(endpoint.owner === self && { isLocal: true }),
       ...(backend.prefersSameHost && { prefersSameHost: true }),
       ...(backend.state === 'paused' && { isPaused: true }),
       ...(backend.state === 'starting' && { isStarting: true }),

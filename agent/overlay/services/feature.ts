@@ -20,19 +20,23 @@ import { servicesApi } from './api.ts';
 import { serviceLimits, servicesFindings } from './findings.ts';
 import type { NetworkService } from './findings.ts';
 import { KnownServices } from './known-services.ts';
-import type { AttachedNetwork, VirtualAddress } from './known-services.ts';
+import type {
+  AttachedNetwork,
+  KnownServicesOptions,
+  ProjectClient,
+  VirtualAddress,
+} from './known-services.ts';
 import { listServices, withPublished } from './listing.ts';
 import type { SharedPorts } from './listing.ts';
 import { servicesMetrics } from './metrics.ts';
 import type { NamesCache } from './names-cache.ts';
-import type { RestoredView } from './restored-view.ts';
 import type { Service } from './schemas.ts';
 import { ServiceRows } from './service-rows.ts';
 
 export interface ServicesOptions {
   readonly self: string;
   readonly cache: Pick<NamesCache, 'changed' | 'restoredVipHolders' | 'saveVipHolders'> & {
-    readonly view: Pick<RestoredView, 'winners' | 'named' | 'endpointWith'>;
+    readonly view: KnownServicesOptions['view'];
   };
   /** Signals every change of a MAC or IP address, named or not. */
   readonly addressesChanged: Watchable;
@@ -124,9 +128,16 @@ export class ServicesFeature implements Feature {
     name: string,
     routedVni: number | undefined,
     own?: readonly string[],
+    client?: ProjectClient,
   ): readonly string[] | undefined {
     const vni = this.#vniOf(network);
-    return vni === undefined ? undefined : this.#known.resolve(vni, name, routedVni, own);
+    return vni === undefined ? undefined : this.#known.resolve(vni, name, routedVni, own, client);
+  }
+
+  /** See `KnownServices.isClaimed`. */
+  isClaimed(network: string, name: string, project: string): boolean {
+    const vni = this.#vniOf(network);
+    return vni !== undefined && this.#known.isClaimed(vni, name, project);
   }
 
   /** The endpoints that a name stands for, or all endpoints of the network. */
@@ -155,17 +166,6 @@ export class ServicesFeature implements Feature {
         .filter((service) => service.name === name.toLowerCase())
         .map((service) => withConnections(service, vni, connections)),
     );
-  }
-
-  /** Whether a client of this host has connected to the virtual IP of a name. */
-  isUsed(network: AttachedNetwork, name: string): boolean {
-    const service = this.#known.of(network.vni).get(name);
-    if (service === undefined) return false;
-    const connections = this.#options.dataplane.serviceConnections();
-    return this.#known.indexesOf(network, service).some((index) => {
-      const { open = 0, total = 0 } = connections.get(index) ?? {};
-      return open + total > 0;
-    });
   }
 
   findings(): Finding[] {

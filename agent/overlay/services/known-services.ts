@@ -5,14 +5,17 @@
 import { endpointAddresses, endpointName } from '../../../proto/names/endpoint-addresses.ts';
 import { isAwaited, isServing, backendsOf, takesConnections } from '../../../proto/services/backends.ts';
 import type { Backend } from '../../../proto/services/backends.ts';
+import { identify } from '../../../proto/services/containers.ts';
+import { yieldsName } from '../../../proto/services/copies.ts';
 import { addressesForBackend, uniqueAliasOf } from '../../../proto/services/identity.ts';
 import { prefersSameHost } from '../../../proto/services/preference.ts';
+import { isService } from '../../../proto/services/services.ts';
 import type { Service } from '../../../proto/services/services.ts';
 import { StableAddresses } from '../../../proto/services/stable-addresses.ts';
 import type { BalancedNames, ServiceName } from '../../../proto/services/stable-addresses.ts';
-import type { ForwardingView } from '../../../proto/view/forwarding.ts';
 import type { Winner } from '../../../proto/view/network-table.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
+import type { ChosenView } from './chosen-view.ts';
 import { Outages } from './outages.ts';
 import type { CoreService, ServiceRows } from './service-rows.ts';
 
@@ -25,11 +28,18 @@ export interface AttachedNetwork {
 
 export interface KnownServicesOptions {
   readonly self: string;
-  readonly view: Pick<ForwardingView, 'winners' | 'named' | 'endpointWith'>;
+  readonly view: Pick<ChosenView, 'winners' | 'named' | 'endpointWith'> &
+    Partial<Pick<ChosenView, 'claimedNames' | 'hasName'>>;
   readonly networks: () => readonly AttachedNetwork[];
   readonly rows: ServiceRows;
   /** The names that held a virtual IP before the daemon restarted. */
   readonly restored?: (vni: number) => readonly ServiceName[];
+}
+
+/** A client that belongs to a Compose project. */
+export interface ProjectClient {
+  readonly project: string;
+  readonly ips: readonly string[];
 }
 
 /** A virtual IP that another system, such as Docker Swarm, has assigned to a service. */
@@ -87,15 +97,17 @@ export class KnownServices {
     this.#known = new Map(
       networks().map((network) => {
         const known = before.get(network.vni);
-        const isSame = known?.network.index === network.index;
+        const isKept = known?.network.index === network.index;
         // The packet core deleted the rows of a network when that network was recreated.
-        if (!isSame) rows.forget(network.index);
-        return [network.vni, this.#read(network, isSame ? known : undefined)];
+        if (!isKept) rows.forget(network.index);
+        return [network.vni, this.#read(network, isKept ? known : undefined)];
       }),
     );
     const all = [...this.#known.values()];
     rows.update(
       [
+        // These rows come first, so that a client never gets a new backend of the common row.
+        ...all.flatMap((known) => this.#clientRows(known)),
         ...all.flatMap((known) => this.#coreServices(known, [...known.services.values(), ...known.former])),
         ...this.#vipRows(),
       ],
@@ -128,6 +140,31 @@ export class KnownServices {
     });
   }
 
+  /**
+   * Gives a client of this host its own row for each virtual IP whose name its project shares with another
+   * one. The address stays the same, because the client may have resolved it before the other project came.
+   */
+  #clientRows({ network, services, former }: NetworkState): CoreService[] {
+    const { self, view } = this.#options;
+    const { vni } = network;
+    const local = [...view.winners(vni)].filter(({ owner }) => owner === self);
+    const formerByName = new Map(former.map((service) => [service.name, service]));
+
+    return [...Map.groupBy(local, (endpoint) => identify(endpoint).project)].flatMap(([project, clients]) => {
+      const names = project === undefined ? [] : [...(view.claimedNames?.(vni, project) ?? [])];
+      const ips = clients.flatMap((client) => client.ips.map(({ ip }) => ip));
+
+      return names.flatMap((name) => {
+        const { addresses = [] } = services.get(name) ?? formerByName.get(name) ?? {};
+        const reached = view.named(vni, name, project);
+        if (addresses.length === 0 || isSame(reached, view.named(vni, name))) return [];
+        return this.#rowsOf(network, { addresses, backends: backendsOf(reached) }).flatMap((row) =>
+          ips.filter((ip) => isSameFamily(ip, row.ip)).map((client) => ({ ...row, client })),
+        );
+      });
+    });
+  }
+
   #coreServices({ network, rows }: NetworkState, services: readonly Service[]): CoreService[] {
     return services.flatMap((service) => {
       const compute = (): CoreService[] => this.#rowsOf(network, service);
@@ -153,7 +190,7 @@ export class KnownServices {
       ip,
       ...ALL_PORTS,
       backends: usable.flatMap((backend) => {
-        const own = backend.addresses.find((each) => each.includes(':') === ip.includes(':'));
+        const own = backend.addresses.find((each) => isSameFamily(each, ip));
         const isDraining = backend.state !== 'gone' && !takesConnections(backend, isAnyServing);
         const isSpare = isLocalPreferred && backend.host !== self;
         return own === undefined ? [] : [{ network, ip: own, port: 0, isDraining, isSpare }];
@@ -171,22 +208,45 @@ export class KnownServices {
     name: string,
     routedVni: number | undefined,
     own?: readonly string[],
+    client?: ProjectClient,
   ): readonly string[] | undefined {
+    // A copy that yields its name to another one must still be able to bind to that name.
+    const self = own?.[0] === undefined ? undefined : this.#options.view.endpointWith(vni, own[0]);
+    if (self !== undefined && yieldsName(self, name)) return own;
+
     const known = this.#known.get(vni);
     const service = known?.services.get(name);
-    if (known === undefined || service === undefined) return endpointAddresses(this.named(vni, name));
-    if (own !== undefined) return addressesForBackend(own, this.named(vni, name));
-    const { addresses, backends } = service;
-    const isInstalled =
-      addresses.length > 0 && this.indexesOf(known.network, service).length === addresses.length;
-    return routedVni === vni && isInstalled ? addresses : backendAddresses(backends);
+    const reached = this.named(vni, name, client?.project);
+    const isNarrowed = client !== undefined && !isSame(reached, this.named(vni, name));
+    // A query for an unknown name is forwarded, and Docker would respond with any local container.
+    if (reached.length === 0 && own === undefined && this.#options.view.hasName?.(vni, name) === true)
+      return [];
+    if (known === undefined || service === undefined) return endpointAddresses(reached);
+    if (own !== undefined) return addressesForBackend(own, reached);
+    if (isNarrowed && !isService(name, reached)) return endpointAddresses(reached);
+
+    const { addresses } = service;
+    const isInstalled = addresses.every((ip) => {
+      const row = { network: known.network.index, ip, ...ALL_PORTS };
+      const clients = isNarrowed ? client.ips.filter((each) => isSameFamily(each, ip)) : [];
+      const wanted = [row, ...clients.map((each) => ({ ...row, client: each }))];
+      return wanted.every((each) => this.#options.rows.indexOf(each) !== undefined);
+    });
+    if (routedVni === vni && addresses.length > 0 && isInstalled) return addresses;
+    return backendAddresses(isNarrowed ? backendsOf(reached) : service.backends);
   }
 
-  /** The endpoints that a name stands for. */
-  named(vni: number, name: string): readonly Winner[] {
+  /** Whether a container of the Compose project has the name, or had it until it stopped. */
+  isClaimed(vni: number, name: string, project: string): boolean {
+    return Iterator.from(this.#options.view.claimedNames?.(vni, project) ?? []).some((each) => each === name);
+  }
+
+  /** The endpoints that a name stands for. `project` is the client's Compose project. */
+  named(vni: number, name: string, project?: string): readonly Winner[] {
     const { view } = this.#options;
-    const named = view.named(vni, name);
-    return named.length === 0 && name.startsWith(TASKS) ? view.named(vni, name.slice(TASKS.length)) : named;
+    const named = view.named(vni, name, project);
+    const isTasks = named.length === 0 && name.startsWith(TASKS);
+    return isTasks ? view.named(vni, name.slice(TASKS.length), project) : named;
   }
 
   /**
@@ -199,7 +259,9 @@ export class KnownServices {
     const name = endpointName(endpoint, ip);
     if (endpoint === undefined || name === undefined) return this.nameOf(vni, ip);
     const isUnique = (each: string): boolean =>
-      !this.of(vni).has(each) && view.named(vni, each).filter(({ held }) => !held).length <= 1;
+      !this.of(vni).has(each) &&
+      !yieldsName(endpoint, each) &&
+      view.named(vni, each).filter(({ held }) => !held).length <= 1;
     return isUnique(name.toLowerCase()) ? name : (uniqueAliasOf(endpoint, isUnique) ?? name);
   }
 
@@ -222,6 +284,14 @@ export class KnownServices {
     const outages = before?.outages ?? new Outages();
     return { network, source, outages, rows: before?.rows ?? new WeakMap(), ...source.read(monotonicMs()) };
   }
+}
+
+function isSame(some: readonly Winner[], others: readonly Winner[]): boolean {
+  return some.length === others.length && some.every((endpoint, index) => endpoint === others[index]);
+}
+
+function isSameFamily(ip: string, other: string): boolean {
+  return ip.includes(':') === other.includes(':');
 }
 
 /** True if no backend takes connections, but one did until its host went down. */

@@ -6,15 +6,21 @@ import type { ServiceName } from '../../../proto/services/stable-addresses.ts';
 import { everySeconds } from '../../platform/base/beat.ts';
 import { pauseAfterMs } from '../../platform/base/burst.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
+import { Hook } from '../../platform/base/hook.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { Signal, unwatchAll } from '../../platform/base/signal.ts';
 import type { Unwatch, Watchable } from '../../platform/base/signal.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
+import { ChosenView } from './chosen-view.ts';
+import type { ChosenViewOptions } from './chosen-view.ts';
 import { NamesFile } from './names-file.ts';
 import { RestoredView } from './restored-view.ts';
 import type { RestoredViewOptions } from './restored-view.ts';
 
-export interface NamesCacheOptions extends Omit<RestoredViewOptions, 'restored'> {
+export interface NamesCacheOptions
+  extends Omit<RestoredViewOptions, 'restored'>, Pick<ChosenViewOptions, 'isDown'> {
+  /** Whether the records of all live hosts in a network have arrived. */
+  readonly hasAllRecordsIn: (vni: number) => boolean;
   readonly stateDir: string;
   /** Signals changes of the named endpoints in `view`. */
   readonly namesChanged: Watchable;
@@ -27,7 +33,10 @@ export interface NamesCacheOptions extends Omit<RestoredViewOptions, 'restored'>
 const PAUSE_FACTOR = 100;
 
 export class NamesCache implements Feature {
-  readonly view: RestoredView;
+  readonly view: ChosenView;
+  /** Asks a host for its stopped containers. */
+  readonly stoppedOn = new Hook<ChosenViewOptions['stoppedOn']>();
+  readonly #restored: RestoredView;
   readonly #changed = new Signal();
   /**
    * Signals changes of the named endpoints in `view`, replicated or restored. A new MAC without a name is no
@@ -45,12 +54,29 @@ export class NamesCache implements Feature {
     this.#options = options;
     this.#file = new NamesFile(options.stateDir, options.log);
     const { restored } = this.#file;
-    this.view = new RestoredView(monotonicMs(), { ...options, restored });
+    this.#restored = new RestoredView(monotonicMs(), { ...options, restored });
+    this.view = new ChosenView({
+      ...options,
+      view: this.#restored,
+      restored: this.#file.choices,
+      now: monotonicMs,
+      isComplete: (vni) => options.hasAllRecordsIn(vni) && !this.isAwaitingRecords,
+      // A running container is missing from the answer, so its record must have arrived.
+      stoppedOn: async (vni, host) =>
+        host === options.self || options.hasRecordsOf(vni, host)
+          ? this.stoppedOn.value?.(vni, host)
+          : undefined,
+    });
     this.#vipHolders = new Map(restored.map(({ vni, services }) => [vni, services]));
     this.#unwatch = unwatchAll(
       options.namesChanged.watch(() => this.#markChanged()),
       everySeconds(1, () => this.#update()),
     );
+  }
+
+  /** Whether the records of a host that had endpoints before the restart are still missing. */
+  get isAwaitingRecords(): boolean {
+    return this.#restored.isAwaitingRecords;
   }
 
   /** The names that held a virtual IP before the daemon restarted. */
@@ -71,11 +97,13 @@ export class NamesCache implements Feature {
 
   #markChanged(): void {
     this.#isDirty = true;
+    this.view.markOutdated();
     this.#changed.emit();
   }
 
   #update(): void {
-    if (this.view.update(monotonicMs())) this.#markChanged();
+    if (this.#restored.update(monotonicMs())) this.#markChanged();
+    if (this.view.update()) this.#markChanged();
     if (this.#isDirty && monotonicMs() >= this.#pauseUntilMs) this.#write();
   }
 
@@ -86,9 +114,12 @@ export class NamesCache implements Feature {
     this.#file.write(
       vnis().map((vni) => ({
         vni,
-        endpoints: [...this.view.winners(vni)].filter(({ owner, name }) => owner !== self && name !== ''),
+        endpoints: [...this.#restored.winners(vni)].filter(
+          ({ owner, name }) => owner !== self && name !== '',
+        ),
         services: this.#vipHolders.get(vni) ?? [],
       })),
+      this.view.stored(),
     );
     const now = monotonicMs();
     this.#pauseUntilMs = now + pauseAfterMs(now - began, PAUSE_FACTOR);

@@ -14,6 +14,8 @@ export interface CoreService {
   readonly protocol: number;
   /** The destination port, or 0 for all ports. */
   readonly port: number;
+  /** The address of the only client that uses this row. */
+  readonly client?: string;
   readonly backends: readonly CoreBackend[];
 }
 
@@ -142,9 +144,17 @@ export class ServiceRows {
   #add(key: string, service: CoreService, free: Generator<number>): ServiceRow | undefined {
     if (this.#rows.size >= this.#options.servicesMax) return undefined;
     const row = { index: free.next().value, backends: new Map<string, Row<CoreBackend>>() };
-    const { network, ip, protocol, port } = service;
+    const { network, ip, protocol, port, client } = service;
     this.#rows.set(key, row);
-    this.#changes.push({ op: 'service-put', service: row.index, network, ip, protocol, port });
+    this.#changes.push({
+      op: 'service-put',
+      service: row.index,
+      network,
+      ip,
+      protocol,
+      port,
+      ...(client && { client }),
+    });
     return row;
   }
 
@@ -190,8 +200,9 @@ function keyOf({
   ip,
   port,
   protocol = 0,
+  client = '',
 }: Omit<CoreService, 'backends' | 'protocol'> & { protocol?: number }): string {
-  return `${network} ${ip} ${port} ${protocol}`;
+  return `${network} ${ip} ${port} ${protocol} ${client}`;
 }
 
 /** Yields the unused indexes in ascending order. */

@@ -48,6 +48,7 @@ interface Plan {
   readonly network: NetworkDefinition;
   readonly policy: EndpointPolicy;
   readonly upstream: CallerFacts['upstream'];
+  readonly project: CallerFacts['project'];
 }
 
 export class Attacher {
@@ -64,12 +65,12 @@ export class Attacher {
     id: string,
     request: AttachRequest,
     network: NetworkDefinition,
-    { isExclusive = false, policy: ready, upstream }: CallerFacts,
+    { isExclusive = false, policy: ready, upstream, project }: CallerFacts,
   ): Promise<AttachmentRecord> {
     const { runtime, endpoints, log } = this.#options;
     const { name = defaultName(request.container), service, allow, allowOut, groups } = request;
     const policy = withNames(ready ?? { allow, allowOut, groups }, { name, service });
-    const plan = { id, request, network, name, policy, upstream };
+    const plan = { id, request, network, name, policy, upstream, project };
     return runtime.namespaces.with(request.netns, async (interfaces) => {
       checkNameIsFree(interfaces, request, isExclusive ? undefined : endpoints.get(id));
       await this.remove(id);
@@ -136,6 +137,7 @@ export class Attacher {
       aliases,
       service,
       ...(request.prefer && { prefer: request.prefer }),
+      ...(plan.project && { project: plan.project }),
       health,
       mac: endpoint.mac,
       mtu: config.mtu ?? network.mtu,

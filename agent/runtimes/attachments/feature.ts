@@ -22,7 +22,14 @@ import { attachmentRoutes } from './api.ts';
 import { Attacher } from './attacher.ts';
 import type { AttacherOptions } from './attacher.ts';
 import { checkInterface } from './container-interface.ts';
-import type { AttachmentKey, Attachments, CallerFacts, Expectation, NetworkAddressing } from './interface.ts';
+import type {
+  AttachmentKey,
+  Attachments,
+  CallerFacts,
+  Expectation,
+  NetworkAddressing,
+  Report,
+} from './interface.ts';
 import type { AttachmentRecord } from './records.ts';
 import { attachmentId, defaultName, validDescription, validRequest } from './request.ts';
 import { withNames, workloadOf } from './runtime.ts';
@@ -103,14 +110,20 @@ export class AttachmentsFeature implements Attachments, Feature {
     return startChecks.admit(startOf(id, { ...before, name, service }, network), change);
   }
 
-  report(id: string, description: Description): Promise<Attachment> {
-    return this.#describe(id, description, (record) => this.#options.runtime.records.putLater(record));
+  report(id: string, { project, ...description }: Report): Promise<Attachment> {
+    return this.#describe(
+      id,
+      description,
+      (record) => this.#options.runtime.records.putLater(record),
+      project,
+    );
   }
 
   #describe(
     id: string,
     description: Description,
     store: (record: AttachmentRecord) => void,
+    project?: string,
   ): Promise<Attachment> {
     const { endpoints, addresses } = this.#options;
     return this.#queue.run(id, async () => {
@@ -118,7 +131,7 @@ export class AttachmentsFeature implements Attachments, Feature {
       const given = validDescription(description);
       const { name = before.name, aliases = before.aliases } = given;
       const { service = before.service, prefer = before.prefer, health = before.health } = given;
-      const record = { ...before, name, aliases, service, prefer, health };
+      const record = { ...before, name, aliases, service, prefer, health, ...(project && { project }) };
       store(record);
       const { network, ips, policy } = endpoints.known(id);
       const isRenamed = name !== before.name || service !== before.service;

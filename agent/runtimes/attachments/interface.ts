@@ -13,6 +13,9 @@ import type { Attachment, AttachRequest, Description } from './schemas.ts';
 /** Identifies an attachment. These are the only values that every runtime repeats when it removes one. */
 export type AttachmentKey = Pick<AttachRequest, 'network' | 'container' | 'interface'>;
 
+/** What a runtime's watcher can report about an attachment. */
+export type Report = Description & Pick<Attachment, 'project'>;
+
 export interface NetworkAddressing {
   readonly subnets: readonly { readonly subnet: string; readonly gateway: string | undefined }[];
   readonly internal: boolean;
@@ -39,6 +42,8 @@ export interface CallerFacts extends Pick<Start, 'createdMs' | 'isOrchestrated' 
   readonly policy?: EndpointPolicy | undefined;
   /** The DNS servers that get the container's queries for outside names, instead of the host's. */
   readonly upstream?: readonly string[] | undefined;
+  /** The container's Compose project. */
+  readonly project?: string | undefined;
 }
 
 export interface Attachments {
@@ -57,7 +62,7 @@ export interface Attachments {
    * Like `describe`, for a watcher that reports the same again after a restart. It stores the change in the
    * background, because health checks often fail just while the disk stalls.
    */
-  report(id: string, description: Description): Promise<Attachment>;
+  report(id: string, description: Report): Promise<Attachment>;
   /** Waits for an `add` of the same key that is in progress. Does nothing if there is no such attachment. */
   remove(key: AttachmentKey): Promise<void>;
   /**

@@ -78,7 +78,7 @@ export function withNames(
 }
 
 export function workloadOf(record: AttachmentRecord): Workload {
-  const { name, aliases, service, prefer, health, container, netns } = record;
+  const { name, aliases, service, prefer, health, project, container, netns } = record;
   const pid = /^\/proc\/(\d+)\/ns\/net$/.exec(netns)?.[1];
   // The endpoint record cuts a long name, but not an alias.
   const longName = Buffer.byteLength(name) > ENDPOINT_NAME_MAX_BYTES ? [name] : [];
@@ -86,6 +86,7 @@ export function workloadOf(record: AttachmentRecord): Workload {
     name,
     aliases: [...(service === undefined ? [] : [service]), ...aliases, ...longName],
     role: { health, isLabelled: service !== undefined, isRoundRobin: false, ...preferenceOf(prefer) },
+    ...(project !== undefined && { project }),
     container: {
       id: container,
       ...(pid !== undefined && { pid: Number(pid) }),

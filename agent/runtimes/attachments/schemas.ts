@@ -80,6 +80,7 @@ export const attachmentSchema = z.object({
   aliases: z.array(z.string()),
   service: z.string().optional(),
   prefer: z.string().optional(),
+  project: z.string().optional().describe("The Compose project of Podman's container"),
   health: z.enum(HEALTH),
   mac: z.string(),
   mtu: z.int(),

@@ -6,7 +6,7 @@ import type { CallerFacts } from '../attachments/interface.ts';
 import type { AttachRequest } from '../attachments/schemas.ts';
 import { storedContainer } from './container-store.ts';
 import type { StoredContainer } from './container-store.ts';
-import { ignoredProtection } from './labels.ts';
+import { composeProjectOf, ignoredProtection } from './labels.ts';
 
 /** Returns the arguments of `Attachments.add`. Never rejects. */
 export async function completedForPodman(
@@ -22,6 +22,7 @@ export async function completedForPodman(
   const facts = {
     createdMs: stored.createdMs,
     upstream: stored.dnsServers,
+    project: composeProjectOf(stored.labels),
     ignored: isOffOnPurpose ? undefined : ignoredProtection(stored.labels, request),
   };
   return [{ ...request, service: request.service ?? aliasedService(stored.labels, request) }, facts];

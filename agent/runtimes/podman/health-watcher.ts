@@ -1,9 +1,9 @@
 /**
- * Passes the health, names and descriptions of Podman's containers to their attachments. Podman tells its
- * network plugins nothing about health, so the watcher follows the events of Podman's Docker-compatible API,
- * and inspects a container after each relevant event. `healthcheck_events = false` in containers.conf turns
- * off the events of health checks, so a container whose checks send no events is also inspected at an
- * interval.
+ * Passes the health, names, projects and descriptions of Podman's containers to their attachments. Podman
+ * tells its network plugins nothing about health, so the watcher follows the events of Podman's
+ * Docker-compatible API, and inspects a container after each relevant event. `healthcheck_events = false` in
+ * containers.conf turns off the events of health checks, so a container whose checks send no events is also
+ * inspected at an interval.
  *
  * An open event stream keeps Podman's API service running, so the stream is open only while Podman has
  * attachments. While nothing listens on the socket, a container that is known to have a health check keeps
@@ -32,7 +32,7 @@ import { stoppedOn } from '../engine-api/stopped.ts';
 import type { LocalStopped } from '../engine-api/stopped.ts';
 import type { EndpointSource } from '../../overlay/endpoints/endpoint.ts';
 import { roleOf } from '../../overlay/endpoints/service-role.ts';
-import { podmanLabelFindings } from './labels.ts';
+import { composeProjectOf, podmanLabelFindings } from './labels.ts';
 
 /** The runtime of attachments that Podman has made, through netavark or through CNI. */
 export const PODMAN = 'podman';
@@ -232,6 +232,11 @@ export class HealthWatcher implements Feature {
     try {
       const { health, inspected } = await this.#inspect(container);
       if (this.#isClosed) return;
+      // The project comes first, because a container gets connections as soon as its health is known.
+      const project = inspected && composeProjectOf(inspected.Config.Labels);
+      for (const attachment of this.#watchedOf(container))
+        if (project !== undefined && attachment.project !== project)
+          await this.#attachments.report(attachment.id, { project });
       for (const attachment of this.#watchedOf(container))
         if (health !== undefined && attachment.health !== health && !this.#restarted.has(container))
           await this.#attachments.report(attachment.id, { health });

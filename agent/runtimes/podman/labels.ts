@@ -6,7 +6,12 @@ import { POLICY_LABELS, POLICY_LISTS } from '../../../proto/policy/rules.ts';
 import { SAME_HOST } from '../../../proto/services/preference.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
 import { ourKeys, severityOf } from '../../overlay/endpoints/label-keys.ts';
-import { PREFER_LABEL, SERVICE_LABEL, isOneOff } from '../../overlay/endpoints/service-role.ts';
+import {
+  COMPOSE_PROJECT,
+  PREFER_LABEL,
+  SERVICE_LABEL,
+  isOneOff,
+} from '../../overlay/endpoints/service-role.ts';
 import type { OverlaydError } from '../../platform/base/errors.ts';
 import type { AttachRequest, Attachment } from '../attachments/schemas.ts';
 import { isRunning, nameOf } from '../engine-api/label-report.ts';
@@ -72,4 +77,11 @@ export function podmanLabelFindings(
       };
     }),
   );
+}
+
+/** An image that Compose has built has the project's label too, but no number and no mark of `run`. */
+export function composeProjectOf(labels: Readonly<Record<string, string>>): string | undefined {
+  return 'com.docker.compose.container-number' in labels || isOneOff(labels)
+    ? labels[COMPOSE_PROJECT]
+    : undefined;
 }

@@ -35,7 +35,7 @@ import { addressTag, backendsTag, networkTag, portTag } from '../../tables/flow-
 import { PORT_FLIP } from '../../tables/kernel-rows/layout';
 import { marksAreComplete } from '../../tables/mark-scan';
 import { networkVni } from '../../tables/network';
-import { SERVICE_CONNECTIONS } from '../../tables/service';
+import { SERVICE_CONNECTIONS, commonService } from '../../tables/service';
 import { Action, REWRITE_NAT } from '../action';
 import { positionOf, turnCount, turnSlotOf } from '../balance/turns';
 import { flipsPorts } from '../nat/alias';
@@ -83,7 +83,7 @@ function cacheChoice(packet: Packet, action: Action, row: usize): void {
   const backendPort = balancedBackendPort(row);
   store<u16>(DRAFT + ACTION_PORTS, 0);
   if (flipsPorts(packet.port, backendPort)) store<u16>(DRAFT + ACTION_PORT_FLIP, PORT_FLIP as u16);
-  draftRecord().openings = service + SERVICE_CONNECTIONS;
+  draftRecord().openings = commonService(service) + SERVICE_CONNECTIONS;
   draftRecord().mark = markOf(MARK_DIRECT, PROTOCOL_TCP, row, row + CONNECTION_HOST, backendPort);
 
   const entry = publishEntry(packet, action, SCOPE_CHOICE);

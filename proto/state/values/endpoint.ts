@@ -7,7 +7,8 @@
  *   u8 nPorts · nPorts × (u8 protocol, varints: host port, port, count, length 0|4|16; host address)
  *   u8 health, 8: round robin, 16: labelled, 32: prefers the same host · varint since
  *   varint number of records with further aliases (aliases.ts)
- *   16 bytes: the digest of the container's description
+ *   16 bytes: the digest of the container's description, if it has one
+ *   varint time at which the container got the interface (shorter than a digest)
  *
  * A text has a varint length and is UTF-8. The value may end after each line. Bytes after the last line
  * belong to later versions and are ignored.
@@ -87,6 +88,8 @@ export interface EndpointValue {
   readonly role?: ServiceRole;
   /** Identifies the container's description, in hex. Written only together with `claims`. */
   readonly digest?: string | undefined;
+  /** The wall-clock time at which the container got the interface. Written only together with `claims`. */
+  readonly startedMs?: number | undefined;
 }
 
 /** The flag of an endpoint that claims a floating address. */
@@ -125,8 +128,8 @@ export function encodeEndpoint(value: EndpointValue): Uint8Array {
   }
   out.u8(value.flags).text(value.name);
   for (const { sinceMs, isAssigned } of value.claims ?? []) out.varint(2 * sinceMs + Number(isAssigned));
-  const { aliases = [], ports = [], role = NO_ROLE, aliasRecords = 0, digest } = value;
-  const hasTail = aliasRecords > 0 || digest !== undefined;
+  const { aliases = [], ports = [], role = NO_ROLE, aliasRecords = 0, digest, startedMs } = value;
+  const hasTail = aliasRecords > 0 || digest !== undefined || startedMs !== undefined;
   const hasRole = !isSameRole(role, NO_ROLE) || hasTail;
   if (value.claims === undefined || (aliases.length + ports.length === 0 && !hasRole)) return out.finish();
   out.u8(aliases.length);
@@ -140,6 +143,7 @@ export function encodeEndpoint(value: EndpointValue): Uint8Array {
   if (hasRole) writeRole(out, role);
   if (hasTail) out.varint(aliasRecords);
   if (digest !== undefined) out.raw(fromHex(digest));
+  if (startedMs !== undefined) out.varint(startedMs);
   return out.finish();
 }
 
@@ -169,7 +173,8 @@ export function decodeEndpoint(bytes: Uint8Array): EndpointValue {
   const role = readRole(r);
   const aliasRecords = r.left > 0 && { aliasRecords: r.varint() };
   const digest = r.left >= DIGEST_BYTES && { digest: toHex(r.take(DIGEST_BYTES)) };
-  return { ...value, claims, aliases, ports, role, ...aliasRecords, ...digest };
+  const started = r.left > 0 && { startedMs: r.varint(SINCE_MAX_MS) };
+  return { ...value, claims, aliases, ports, role, ...aliasRecords, ...digest, ...started };
 }
 
 function writeRole(out: ByteWriter, role: ServiceRole): void {

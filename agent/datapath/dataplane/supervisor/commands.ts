@@ -93,7 +93,18 @@ export class CommandEncoder {
   }
 }
 
-const RECORD = { op: 0, flags: 2, a: 4, b: 8, c: 12, mac: 16, ip: 24, d: 40, sequence: 44 } as const;
+const RECORD = {
+  op: 0,
+  flags: 2,
+  a: 4,
+  b: 8,
+  c: 12,
+  mac: 16,
+  ip: 24,
+  d: 40,
+  sequence: 44,
+  client: 48,
+} as const;
 const RETRY_MS = 1;
 
 /** The parts of a core that the command and event rings need. */
@@ -183,11 +194,14 @@ export class CommandRing {
     view.setUint32(at + RECORD.b, command.b ?? 0, true);
     view.setUint32(at + RECORD.c, command.c ?? 0, true);
     if (command.mac !== undefined) writeMac(view, at + RECORD.mac, command.mac);
-    if (command.ip !== undefined || command.raw !== undefined) {
-      const bytes = command.raw ?? ipBytes(command.ip ?? '');
-      for (let i = 0; i < bytes.length; i++) view.setUint8(at + RECORD.ip + i, bytes[i] as number);
-    }
+    if (command.ip !== undefined || command.raw !== undefined)
+      writeBytes(view, at + RECORD.ip, command.raw ?? ipBytes(command.ip ?? ''));
+    if (command.client !== undefined) writeBytes(view, at + RECORD.client, ipBytes(command.client));
     view.setUint32(at + RECORD.d, command.d ?? 0, true);
     view.setUint32(at + RECORD.sequence, (this.#sequence = (this.#sequence + 1) >>> 0), true);
   }
+}
+
+function writeBytes(view: DataView, at: number, bytes: Uint8Array): void {
+  for (let i = 0; i < bytes.length; i++) view.setUint8(at + i, bytes[i] as number);
 }

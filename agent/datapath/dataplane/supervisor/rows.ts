@@ -204,8 +204,15 @@ const gatewayKey = (network: number, isIpv4: boolean): string => `${network} ${i
 /** Service rows: the virtual IPs for load balancing. Their backends are separate rows (backend.ts). */
 const serviceRows: RowKind<'service-put' | 'service-del'> = {
   encode: {
-    'service-put': ({ service, network, ip, protocol, port }, code) => {
-      return { op: code('OP_SERVICE_PUT'), a: service, b: network, c: protocol * 0x1_0000 + port, ip };
+    'service-put': ({ service, network, ip, protocol, port, client }, code) => {
+      return {
+        op: code('OP_SERVICE_PUT'),
+        a: service,
+        b: network,
+        c: protocol * 0x1_0000 + port,
+        ip,
+        client,
+      };
     },
     'service-del': ({ service }, code) => ({ op: code('OP_SERVICE_DEL'), a: service }),
   },

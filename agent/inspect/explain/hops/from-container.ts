@@ -229,5 +229,7 @@ function whyDropped(context: HopContext, directory: Directory, target: Target, r
   if (reason === 'not-routed') return whyNotRouted(target);
 
   const service = reason === 'no-member' ? directory.serviceAt(ip, network) : undefined;
-  return service === undefined ? causes.ofDropReason(reason, network) : causes.noBackend(service);
+  return service === undefined
+    ? causes.ofDropReason(reason, network)
+    : causes.noBackend(directory.reachedBy(sender, service));
 }

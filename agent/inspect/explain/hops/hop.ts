@@ -26,10 +26,7 @@ export interface HopOptions
   readonly hasHairpin: boolean;
   readonly interfaces: Pick<InterfaceWatch, 'troubles'>;
   readonly dataplane: Pick<Dataplane, 'fdb' | 'taps' | 'dryRun' | 'hostLink'>;
-  readonly view: Pick<
-    ForwardingView,
-    'endpoints' | 'winners' | 'named' | 'ipOwner' | 'endpointWith' | 'vtep'
-  >;
+  readonly view: Pick<ForwardingView, 'endpoints' | 'ipOwner' | 'endpointWith' | 'vtep'>;
   readonly swim: Pick<SwimNode, 'self' | 'members'>;
   readonly ports: Pick<
     PortsFeature,

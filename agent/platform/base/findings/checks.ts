@@ -52,8 +52,8 @@ export const CHECKS = {
   'duplicate-ip': ['Two containers of a network have the same IP address.'],
   'duplicate-mac': ['Two containers of a network have the same MAC.'],
   'duplicate-name': [
-    'Containers that are not declared as replicas share a name.',
-    '../guides/docker.md#the-same-name-on-several-hosts',
+    'Containers that are not declared as replicas have the same name.',
+    'names.md#two-containers-of-one-name',
   ],
   'egress-hosts': ['The option `egress-via` does not work as written, or is unsafe.', 'egress.md'],
   ephemeral: ['Ephemeral hosts that are gone are not being removed.', 'hosts.md#ephemeral-hosts'],

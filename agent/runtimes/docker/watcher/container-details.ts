@@ -24,7 +24,7 @@ import type { Attached, Details, StoredContainer } from './container-file.ts';
 import type { ContainerLabels } from './container-labels.ts';
 import { ignoredLabels, imagePolicyFindings, labelFinding, policyOfLabels } from './labels.ts';
 import type { SortedLabels } from './labels.ts';
-import { isEnd, joinedService, roleOf } from '../../../overlay/endpoints/service-role.ts';
+import { COMPOSE_PROJECT, isEnd, joinedService, roleOf } from '../../../overlay/endpoints/service-role.ts';
 import type { ContainerState } from '../../../overlay/endpoints/service-role.ts';
 
 export interface DetailsDeps {
@@ -191,6 +191,11 @@ export class ContainerDetails {
     // The endpoint record cuts a long name, and Docker 20.10 does not list the name among the aliases.
     const longName = name.length > ENDPOINT_NAME_MAX_BYTES ? [name] : [];
     return found === undefined ? [] : [...names, ...found.aliases, id.slice(0, 12), ...longName];
+  }
+
+  /** The container's Compose project, if it has been inspected. */
+  project(id: string): string | undefined {
+    return this.#containers.get(id)?.details?.labels[COMPOSE_PROJECT];
   }
 
   /** Undefined until this run has inspected the container. */

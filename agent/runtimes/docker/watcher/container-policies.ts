@@ -12,7 +12,8 @@ import { CoalescedTask } from '../../../platform/base/serial-queue.ts';
 import { Signal } from '../../../platform/base/signal.ts';
 import type { DockerApi } from '../../engine-api/api.ts';
 import type { ContainerLabels } from './container-labels.ts';
-import { COMPOSE_PROJECT, policyOfLabels } from './labels.ts';
+import { COMPOSE_PROJECT } from '../../../overlay/endpoints/service-role.ts';
+import { policyOfLabels } from './labels.ts';
 import type { Labels } from './labels.ts';
 
 export interface PoliciesDeps {

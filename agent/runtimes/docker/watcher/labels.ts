@@ -16,7 +16,12 @@ import { nearest } from '../../../platform/config/nearest.ts';
 import type { LabelledContainer } from '../../engine-api/schemas.ts';
 import type { Details } from './container-file.ts';
 import { CONTAINER_LABELS, OPT_IN, ourKeys } from '../../../overlay/endpoints/label-keys.ts';
-import { ONE_OFF_LABEL, labelProblems, labelledService } from '../../../overlay/endpoints/service-role.ts';
+import {
+  COMPOSE_PROJECT,
+  ONE_OFF_LABEL,
+  labelProblems,
+  labelledService,
+} from '../../../overlay/endpoints/service-role.ts';
 
 export type Labels = Readonly<Record<string, string>>;
 export type SortedLabels = Pick<Details, 'labels' | 'imageLabels' | 'isImageGone'>;
@@ -25,7 +30,6 @@ export type SortedLabels = Pick<Details, 'labels' | 'imageLabels' | 'isImageGone
 const PREFIX = /^\s*overlayd\./i;
 const TRUST = 'trust';
 const COMPOSE_SERVICE = 'com.docker.compose.service';
-export const COMPOSE_PROJECT = 'com.docker.compose.project';
 /**
  * Compose gives these labels to containers, and not to the images that it builds. A container of `run` has
  * only the second under Compose 1.

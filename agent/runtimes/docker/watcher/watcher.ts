@@ -395,7 +395,12 @@ export class DockerWatcher implements EventListener {
     const container = isShared || running?.netns === known?.netns ? running?.container : undefined;
     const aliases = this.#details.aliases(containerId, runtimeNetwork);
     const role = this.#details.role(containerId, runtimeNetwork);
-    const details = { ...(aliases.length > 0 && { aliases }), ...(role && { role }) };
+    const project = this.#details.project(containerId);
+    const details = {
+      ...(aliases.length > 0 && { aliases }),
+      ...(role && { role }),
+      ...(project && { project }),
+    };
     const workload: Workload | undefined =
       name === '' ? undefined : { name, ...details, ...(container && { container }) };
     const description = this.#details.description(containerId) ?? known?.description;

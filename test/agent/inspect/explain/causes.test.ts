@@ -103,10 +103,9 @@ async function explain(
       hostLink: { routerMac: 1, port: 99 },
       dryRun: () => ({ fromPort: () => outcome }),
     },
+    chosen: { winners: () => [], named: () => [] },
     view: {
       endpoints: (vni: number) => (vni === OTHER.vni ? [IN_OTHER] : ENDPOINTS),
-      winners: () => [],
-      named: () => [],
       ipOwner: (_: number, ip: string) => ENDPOINTS.find(({ ips }) => ips.includes(ip)),
       vtep: () => routers && { ip: routers[1], port: 4789 },
       peerAt: () => ({ isAcrossRouter: true }),

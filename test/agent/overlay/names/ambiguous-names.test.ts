@@ -1,9 +1,10 @@
 /** Which names the doctor reports for a container on two networks. */
 import t from 'tap';
-import type { SearchedNetwork } from '../../../../agent/overlay/endpoints/endpoint.ts';
+import type { Endpoint, SearchedNetwork } from '../../../../agent/overlay/endpoints/endpoint.ts';
 import { ambiguousNames } from '../../../../agent/overlay/names/ambiguous-names.ts';
 import { searchedNetworks } from '../../../../agent/overlay/names/search-order.ts';
 import type { NameSources } from '../../../../agent/overlay/names/search-order.ts';
+import { lookUpName } from '../../../../proto/names/lookup.ts';
 import { namesOf } from '../../../../proto/view/network-table.ts';
 import type { Winner } from '../../../../proto/view/network-table.ts';
 
@@ -26,6 +27,7 @@ function reported(searchOrder: readonly SearchedNetwork[], ...containers: string
     services: {
       endpoints,
       resolve: (network, name) => (endpoints(network, name).length > 0 ? [] : undefined),
+      isClaimed: () => false,
       reverse: () => undefined,
     },
   };
@@ -57,4 +59,41 @@ void t.test('a name of different containers is reported with the one that wins',
 
 void t.test('an alias that ends in the name of another network is reported', async (test) => {
   test.match(reported([overlay('a'), overlay('b')], 'a h2 one db.b'), [/"db\.b" does not resolve/]);
+});
+
+void t.test("another project's name gives way to the client's own on a later network", async (test) => {
+  const running = new Map([
+    ['front', 'blog-db-1'],
+    ['back', 'shop-db-1'],
+  ]);
+  const endpoints = (network: string, wanted = 'db'): Winner[] => {
+    const name = wanted === 'db' ? running.get(network) : undefined;
+    return name === undefined ? [] : [{ owner: 'h2', name, aliases: ['db'], held: false, ips: [] }];
+  };
+  const sources: NameSources = {
+    self: 'h1',
+    rights: { isWorker: () => false, mayUseNetwork: () => true },
+    networks: { find: () => undefined },
+    services: {
+      endpoints,
+      resolve: (network, name) => (endpoints(network, name).length > 0 ? [network] : undefined),
+      isClaimed: (network, name, project) => `${network} ${name} ${project}` === 'back db shop',
+      reverse: () => undefined,
+    },
+  };
+  const searchOrder = [overlay('front'), overlay('back')];
+  const networksOf = (project: string) =>
+    searchedNetworks(
+      searchOrder.map(({ name: id }) => ({ id, workload: { name: 'app', project } }) as Endpoint),
+      { id: 'app', hasOtherNetworks: false, resolverGeneration: 0, searchOrder },
+      sources,
+    );
+  const networks = networksOf('shop');
+
+  test.same(lookUpName('db', networks), ['back']);
+  test.same(lookUpName('db.front', networks), ['front']);
+  test.same(lookUpName('db', networksOf('wiki')), ['front']);
+  test.same(ambiguousNames([{ name: 'app', networks }], sources), []);
+  running.delete('back');
+  test.same(lookUpName('db', networks), [], 'while its own is stopped');
 });

@@ -28,7 +28,9 @@ function start(test: Test, stateDir: string) {
     namesChanged: names,
     vnis: () => [VNI],
     hasRecordsOf: () => false,
+    hasAllRecordsIn: () => true,
     isAlive: () => true,
+    isDown: () => false,
     log: recordingLog().log,
   });
   const seen = { signals: 0, rows: 0 };

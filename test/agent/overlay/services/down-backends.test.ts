@@ -13,18 +13,7 @@ import type { Health } from '../../../../proto/state/values/endpoint.ts';
 import { macKey } from '../../../../proto/state/values/mac.ts';
 import { ForwardingView } from '../../../../proto/view/forwarding.ts';
 import { FakeSource } from '../../../proto/view/fake-source.ts';
-
-const BLUE = { id: 'blue', index: 3, name: 'blue', vni: 100, encrypted: false };
-const MADE = { subnet6: '', labels: { 'overlayd.mesh': 'true' } };
-const MESH = {
-  self: 'a',
-  networks: [
-    { id: 'blue', aliases: [], value: { name: 'blue', subnet: '10.0.0.0/24', gateway: '', made: MADE } },
-  ],
-  joined: { list: () => [BLUE], passive: () => [] },
-  services: [],
-  endpoints: [],
-} as unknown as Omit<MeshSources, 'view'>;
+import { BLUE, MESH } from './mesh-sources.ts';
 
 interface Container {
   readonly isDown?: boolean;

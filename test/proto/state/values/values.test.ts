@@ -59,7 +59,10 @@ void t.test(
     test.strictSame(decodeEndpoint(encodeEndpoint(preferring)), preferring);
     const continued = { ...endpoint, ports, role, aliasRecords: 3 };
     test.equal(toHex(encodeEndpoint(continued)), `${toHex(serving)}03`);
-    test.same(decodeEndpoint(new Uint8Array([...serving, 3, 7])), continued);
+    const started = { ...continued, startedMs: 300 };
+    test.equal(toHex(encodeEndpoint(started)), `${toHex(serving)}03ac02`);
+    for (const value of [started, { ...started, digest: 'ab'.repeat(16) }])
+      test.same(decodeEndpoint(new Uint8Array([...encodeEndpoint(value), 7])), value);
     test.equal(decodeEndpoint(new Uint8Array([...published, 7, 0])).role?.health, 'running', 'a later state');
     test.same(encodeEndpoint({ ...endpoint, ports, role: NO_ROLE }), published, 'what goes without saying');
     test.throws(() => decodeEndpoint(serving.subarray(0, -1)), WireError);
