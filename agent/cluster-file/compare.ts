@@ -131,11 +131,14 @@ class Comparison {
       const named = this.#wanted.options[key];
       const after = named ?? usual;
       if (after === before || (named === undefined && origin === 'configuration')) continue;
+      // The hosts own a named gateway by default. Only a file that names the option takes it from a router.
+      const omitsOwner = key === 'hostGateway' && named === undefined;
+      if (omitsOwner && before === true) continue;
 
       const subject = { kind: 'option', name, before: `${before}`, after: named?.toString() } as const;
       const closes = isNamed && values.some(({ value, opens }) => opens && value === before);
       if (named === undefined && !prunes && !closes) this.#note('keep', subject);
-      else if (letter === undefined) this.#note('refuse', subject);
+      else if (letter === undefined || omitsOwner) this.#note('refuse', subject);
       else {
         changed[key] = after;
         if (named === undefined) this.#note('remove', subject);

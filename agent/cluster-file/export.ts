@@ -2,7 +2,12 @@
 import { Document, visit } from 'yaml';
 import { withoutLabels } from '../../proto/networks/change-times.ts';
 import { firstAddress } from '../../proto/prefix.ts';
-import { RESERVED_GATEWAY_LABEL, isGatewayReserved } from '../overlay/networks/host-gateway.ts';
+import {
+  RESERVED_GATEWAY_LABEL,
+  isGatewayReserved,
+  ownerChoice,
+  unownedGatewayOf,
+} from '../overlay/networks/host-gateway.ts';
 import { isKnownLabel, userLabels } from '../overlay/networks/option-labels.ts';
 import { NETWORK_OPTIONS, OPTION_KEYS, updateValueOf } from '../overlay/networks/options.ts';
 import { servicesOf } from '../inspect/flows/cli/override-file.ts';
@@ -78,6 +83,12 @@ function definitionOf(settings: ListedDefinition, warnings: string[]): Mapping {
   for (const label of unknown)
     warnings.push(
       `network "${name}" has the label ${label}, which this version cannot apply. The file omits it.`,
+    );
+
+  const unowned = internal ? undefined : unownedGatewayOf(settings);
+  if (unowned !== undefined)
+    warnings.push(
+      `the gateway ${unowned} of network "${name}" has no owner, and a new cluster would give it to the hosts. For your own router, ${ownerChoice(settings, false)}.`,
     );
 
   return filled({

@@ -48,9 +48,7 @@ const networkSchema = z.strictObject({
   subnet: oneOrSeveral(z.string()).describe(
     'One IPv4 and one IPv6 subnet at most. The default is a free one',
   ),
-  gateway: oneOrSeveral(z.string()).describe(
-    "The address of your own router in each of the network's subnets",
-  ),
+  gateway: oneOrSeveral(z.string()).describe("The gateway address in each of the network's subnets"),
   ...OPT_SETTINGS,
   internal: z.boolean().describe('The network has no outbound access and no published ports'),
   external: z.boolean().describe('Something else creates the network, so it is an error if it is missing'),

@@ -20,7 +20,7 @@ export function configurationPage(): string {
     '## Check and reload',
     '`overlayd config check` checks the file, and `overlayd config show` prints the values in use. `systemctl reload overlayd`, or SIGHUP, applies a changed file completely or not at all. The log says why a reload was refused.',
     `A reload reads the keyring and identities files again, and can change these keys: ${reloadable.join(', ')}.`,
-    'A reload adds and removes networks, but changes only the `gateway` and `ip-range` of an existing one. A removed network is deleted with the TAP that overlayd created for it, unless containers use it.',
+    'A reload adds and removes networks, but changes only the `gateway`, `host-gateway` and `ip-range` of an existing one. A removed network is deleted with the TAP that overlayd created for it, unless containers use it.',
     '## Keys',
     table(['Key', 'Default', 'Meaning'], OPTIONS.map(optionRow)),
     '## networks',

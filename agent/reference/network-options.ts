@@ -1,13 +1,6 @@
 /** docs/reference/network-options.md: the options of networks, from the tables that define them. */
 import { valueLevel } from '../../proto/networks/options.ts';
-import { FIXED_PROTECTIONS, levelOf } from '../../proto/networks/protections.ts';
-import {
-  NETWORK_OPTIONS,
-  OPTION_KEYS,
-  defaultText,
-  optionLabels,
-  optionText,
-} from '../overlay/networks/options.ts';
+import { NETWORK_OPTIONS, OPTION_KEYS, defaultText, optionText } from '../overlay/networks/options.ts';
 import type { OptionKey, OptionValues } from '../overlay/networks/options.ts';
 import { code, table } from './markdown.ts';
 
@@ -78,9 +71,5 @@ function optionRows(key: OptionKey): string[][] {
 
 function inheritanceOf(key: OptionKey, value: OptionValues[OptionKey]): string {
   const isInherited = NETWORK_OPTIONS[key].protection !== undefined && valueLevel(key, `${value}`) > 0;
-  if (isInherited) return 'yes';
-
-  const labels = optionLabels({ [key]: value });
-  const isFixedProtection = FIXED_PROTECTIONS.some((protection) => levelOf({ labels }, protection) > 0);
-  return isFixedProtection ? WARNS : 'no';
+  return isInherited ? 'yes' : 'no';
 }

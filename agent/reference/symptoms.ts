@@ -76,12 +76,8 @@ export const SYMPTOMS: readonly Symptom[] = [
     causes: [
       ['The network was created with `--internal`.', 'Recreate it without that option.'],
       [
-        'The network was created with `--gateway none` or `--opt host-gateway=false`.',
-        'Recreate the network without it. Each host is then the gateway of its containers.',
-      ],
-      [
-        'A container or machine holds the gateway address, and does not forward packets.',
-        'Give it another address, or make it [a router](../reference/routing.md#your-own-router).',
+        'The network has the option `host-gateway=false`, which it may have inherited, and [your own router](../reference/routing.md#your-own-router) does not run.',
+        'Start the router, or run `overlayd networks update NAME --opt host-gateway=true`.',
       ],
       [
         'The subnet [gets no route](../reference/routing.md#subnets-that-get-no-route) on this host (finding `host-link`).',

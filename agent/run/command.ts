@@ -10,7 +10,7 @@ import type { CliContext } from '../platform/cli/context.ts';
 import { unencryptedOption, withEncryption } from '../platform/cli/unencrypted.ts';
 
 const SPEC_HELP = `
-SPEC = name=NAME,vni=N[,subnet=CIDR]...[,gateway=IP]...
+SPEC = name=NAME,vni=N[,subnet=CIDR]...[,gateway=IP]...[,host-gateway=BOOL]
        [,ip-range=CIDR][,tap=IFNAME][,mtu=N][,encrypted[=false]]
        subnet and gateway may each appear twice: once for IPv4, once for IPv6
 Flags override environment variables (OVERLAYD_ADVERTISE_ADDR, …; separate list items with spaces), which override the file.

@@ -48,19 +48,17 @@ const NEIGHBOUR_SLOTS_PER_MS: u32 = 8;
 /** Limits the work of one tick after a long pause. */
 const LARGEST_SLICE_MS: u32 = 1024;
 
-/** Returns 1 if frames were queued, which the caller must flush. */
-export function tick(ms: f64): u32 {
+export function tick(ms: f64): void {
   const before = nowMs();
   const second = nowSeconds();
   setNow(ms);
   let elapsed = nowMs() - before;
-  if (elapsed == 0) return 0;
-  const hasQueuedFrames = isCacheOn() && tickCache();
+  if (elapsed == 0) return;
+  if (isCacheOn()) tickCache();
   if (nowSeconds() != second && policiesExist()) reportSums();
   if (elapsed > LARGEST_SLICE_MS) elapsed = LARGEST_SLICE_MS;
   if (fdbCount()) ageFdb(elapsed * FDB_SLOTS_PER_MS);
   if (neighbourCount()) ageNeighbours(elapsed * NEIGHBOUR_SLOTS_PER_MS);
-  return hasQueuedFrames ? 1 : 0;
 }
 
 function isExpired(entry: usize): bool {

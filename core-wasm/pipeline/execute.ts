@@ -71,7 +71,6 @@ import { bindingMac, bindingOf } from '../tables/binding';
 import { FDB_LOCAL, entryDestination, entryHas, fdbFind, fdbKey } from '../tables/fdb';
 import { NO_MORE, floodNext, floodPeers } from '../tables/flood';
 import { ROUTER_MAC, gatewayHigh, gatewayLow, gatewayOf } from '../tables/gateway';
-import { gatewayHolder, gatewayIsOwn } from '../tables/gateway-holder';
 import { isMapped } from '../tables/neighbour';
 import { networkIsEncrypted } from '../tables/network';
 import { peerExists, peerMarkUnicast } from '../tables/peer';
@@ -208,7 +207,7 @@ function sendExtras(packet: Packet, action: Action): void {
  */
 function solicit(network: u32, high: u64, low: u64): void {
   const gateway = gatewayOf(network, !isMapped(high, low));
-  if (!gateway || gatewayHolder(network, gateway) || !txHasRoom(LOCAL_ARENA) || !outHasRoom()) return;
+  if (!gateway || !txHasRoom(LOCAL_ARENA) || !outHasRoom()) return;
   const frame = arenaCursor(LOCAL_ARENA);
   const length = writeRequest(frame, arpSender(network), high, low);
   for (let next = firstPort(network); next; next = nextPort(next - 1)) {
@@ -245,12 +244,12 @@ function sendRequestTo(network: u32, mac: u64, sender: u32, high: u64, low: u64)
 }
 
 /**
- * The sender address of the router's ARP requests. While another machine may hold the gateway address, it is
+ * The sender address of the router's ARP requests. On a network without a gateway row, it is
  * 0, which makes the request a probe that claims nothing (RFC 5227).
  */
 function arpSender(network: u32): u32 {
   const gateway = gatewayOf(network, false);
-  return gateway && gatewayIsOwn(network, gateway) ? ((gatewayLow(gateway) >> 32) as u32) : 0;
+  return gateway ? ((gatewayLow(gateway) >> 32) as u32) : 0;
 }
 
 /**

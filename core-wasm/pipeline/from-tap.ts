@@ -29,7 +29,7 @@ import {
 import { capture, captureCommit, isCapturing } from '../rings/capture';
 import { LOCAL_ARENA, outHasRoom } from '../rings/out';
 import { txHasRoom } from '../rings/transmit';
-import { ACTION, Action, EXTRA_PROBE } from '../stages/action';
+import { ACTION, Action } from '../stages/action';
 import { cacheDecision } from '../stages/cache/cache';
 import { guardContainer } from '../stages/guard/guard';
 import { peersHaveRoom } from '../stages/output/to-peer';
@@ -42,7 +42,6 @@ import { portExists, portNetwork } from '../tables/port';
 import { decide } from './decide';
 import { execute } from './execute';
 import { fromPunt } from './from-punt';
-import { probeGateway } from './probe-gateway';
 
 const MAX_FRAME: u32 = ETHERNET_SIZE + TAG_SIZE + 65535;
 
@@ -83,8 +82,5 @@ function processFrame(packet: Packet, action: Action, port: u32, slot: usize, le
   if (violation) return violation;
   inline.always(decide(packet, action));
   if (isCacheOn()) cacheDecision(packet, action);
-  const reason = execute(packet, action);
-  if (action.extras & EXTRA_PROBE)
-    probeGateway(action.gateway, port, action.probeMac, (packet.tuple.sourceLow >> 32) as u32);
-  return reason;
+  return execute(packet, action);
 }

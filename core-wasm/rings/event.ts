@@ -19,6 +19,7 @@ export const EVENT_REFUSED: u32 = 7;
 /** This host has sent frames to other hosts after an idle period. */
 export const EVENT_TRAFFIC: u32 = 8;
 export const EVENT_IP_CONFIRMED: u32 = 9;
+export const EVENT_GATEWAY_CLAIMED: u32 = 10;
 
 /** Appends an event to the ring. `ip` points to a 16-byte address, or is 0. */
 export function emit(type: u32, network: u32, port: u32, c: u32, d: u32, mac: u64, ip: usize): void {

@@ -60,15 +60,10 @@ export const EXTRA_REJECT: u32 = 2;
 /** Ask the local ports of `network` for the MAC of the sought address. */
 export const EXTRA_SOLICIT: u32 = 4;
 /**
- * Ask the network whether a machine has the address of `gateway`, with `probeMac` as the sender
- * (pipeline/probe-gateway.ts).
- */
-export const EXTRA_PROBE: u32 = 8;
-/**
  * Generates no frame. The decision holds only for this frame, as when the next hop was taken from a port's
  * binding.
  */
-export const EXTRA_PROVISIONAL: u32 = 16;
+export const EXTRA_PROVISIONAL: u32 = 8;
 
 // The values of `icmpError`. The upper half is the ICMP type and code, and the lower half is the ICMPv6 type
 // and code.
@@ -98,7 +93,6 @@ export class Action {
   /** The IP address that a flooded or generated ARP request or neighbour solicitation asks for. */
   soughtHigh: u64;
   soughtLow: u64;
-  probeMac: u64;
   /** A row of the gateway table. */
   gateway: usize;
   icmpError: u32;

@@ -2,14 +2,17 @@
  * The gateway table: this host's role as the router of each network. There is one row per network and address
  * family.
  *
- *   u32 flags @0 · u64[2] subnet mask @8 · u64[2] gateway address @24 (IPv4-mapped). gateway-holder.ts uses
- *   the other bytes.
+ *   u32 flags @0 · u32 second of the last reported claim, plus 1 @4 · u64[2] subnet mask @8 · u64[2] gateway
+ *   address @24 (IPv4-mapped)
+ *
+ * A network whose gateway is the user's own router has no row, so the core routes nothing for it.
  *
  * All hosts use the same router MAC (an anycast gateway), so a container keeps its gateway wherever it runs.
  * The main thread must ensure that subnets with egress do not overlap each other, and that routed subnets
  * do not overlap each other.
  */
 import { LINK_LOCAL_HIGH, linkLocalOf } from '../formats/ipv6';
+import { nowSeconds } from '../memory/config';
 import { GATEWAY_BASE, GATEWAY_SIZE, HOST_PORT, NETWORK_MAX, STATE_GATEWAYS } from '../memory/layout';
 import { isMapped } from './neighbour';
 import { NETWORK_GATEWAYS, NO_NETWORK, networkAt } from './network';
@@ -37,8 +40,8 @@ export const ROUTER_END: u32 = 0x01000056;
 /** The network has outbound access: packets are routed between it and this host's kernel. */
 export const GATEWAY_EGRESS: u32 = 1;
 /**
- * The gateway address is reserved for overlayd. Without this flag, a machine that holds the address is the
- * gateway.
+ * The gateway address is reserved for the hosts. Without this flag, its owner is not chosen yet: a machine
+ * may claim the address, and the main thread then removes the row.
  */
 export const GATEWAY_RESERVED: u32 = 2;
 /** Packets are routed between this network and all other networks that have this flag. */
@@ -55,6 +58,7 @@ export const GATEWAY_HAIRPIN: u32 = 8;
 export const GATEWAY_INTERNAL: u32 = 16;
 const GATEWAY_USED: u32 = 0x8000;
 
+const REPORTED: usize = 4;
 const MASK: usize = 8;
 const ADDRESS: usize = 24;
 export const MAPPED_BITS: u32 = 96;
@@ -74,8 +78,9 @@ export function gatewayOf(network: u32, isIpv6: bool): usize {
   return load<u32>(row) ? row : 0;
 }
 
-export function gatewayNetwork(row: usize): u32 {
-  return (((row as u32) - GATEWAY_BASE) / GATEWAY_SIZE) % NETWORK_MAX;
+/** Points to the 16 bytes of the gateway address. */
+export function gatewayAddress(row: usize): usize {
+  return row + ADDRESS;
 }
 
 export function gatewayHigh(row: usize): u64 {
@@ -121,6 +126,14 @@ export function isRouterLinkLocal(high: u64, low: u64): bool {
  */
 export function gatewayReserves(row: usize, high: u64, low: u64): bool {
   return isRouterLinkLocal(high, low) || (gatewayHas(row, GATEWAY_RESERVED) && gatewayIs(row, high, low));
+}
+
+/** True once a second: a claim of the gateway address may be reported to the main thread. */
+export function gatewayMayReport(row: usize): bool {
+  const mark = nowSeconds() + 1;
+  if (load<u32>(row, REPORTED) == mark) return false;
+  store<u32>(row, mark, REPORTED);
+  return true;
 }
 
 /** The routed network whose subnet contains the address, or NO_NETWORK. */
@@ -184,10 +197,6 @@ export function gatewayPut(network: u32, prefix: u32, address: usize, flags: u32
   const maskLow = maskOf(bits > 64 ? bits - 64 : 0);
   const isSameMask = load<u64>(row, MASK) == maskHigh && load<u64>(row, MASK + 8) == maskLow;
   if (!isSameMask || !gatewayIs(row, high, low) || load<u32>(row) != kept) invalidate(gatewaysTag());
-  // The same row is often put repeatedly. Keep the holder's state unless the address or its reservation has
-  // changed.
-  if (!gatewayIs(row, high, low) || (load<u32>(row) ^ flags) & GATEWAY_RESERVED)
-    memory.fill(row, 0, GATEWAY_SIZE);
   store<u32>(row, kept);
   store<u64>(row, maskHigh, MASK);
   store<u64>(row, maskLow, MASK + 8);

@@ -10,6 +10,7 @@ import type { MadeNetwork } from '../state/values/network.ts';
 import { onlyLabels, withoutLabels } from './change-times.ts';
 import type { Labels } from './change-times.ts';
 import { WAS_SPLIT_LABEL, WAS_UNENCRYPTED_LABEL } from './docker-successors.ts';
+import { STORED_OPTIONS } from './options.ts';
 import { FIXED_PROTECTIONS, levelOf } from './protections.ts';
 import type { FixedProtection } from './protections.ts';
 
@@ -56,6 +57,12 @@ export function expectedProtections(removals: readonly Labels[]): FixedProtectio
 /** Whether one of these removed networks was itself encrypted, and no operator has confirmed the loss. */
 export function hadEncryption(removals: readonly Labels[]): boolean {
   return unconfirmedIn(removals, UPDATED_LABEL).includes('encrypted');
+}
+
+/** The labels of a removal, with the `host-gateway=false` that 0.8.0 has listed as a fixed protection. */
+export function withListedOptions(labels: Labels): Labels {
+  const hadRouter = unconfirmedIn([labels], WAS_LABEL).includes('no-host-gateway');
+  return hadRouter ? { [STORED_OPTIONS.hostGateway.label]: 'false', ...labels } : labels;
 }
 
 /** The labels that confirm all losses of a removal. */

@@ -1,8 +1,7 @@
-/** Decides whether the hosts may be the gateway of a network, which some options need. */
+/** Decides who owns a network's gateway: the hosts, which some options need, or the user's router. */
 import type { Labels } from './change-times.ts';
 import { GATEWAY_OPTIONS, STORED_OPTIONS, optionLevel } from './options.ts';
 import type { OptionKey } from './options.ts';
-import { levelOf } from './protections.ts';
 
 /**
  * Marks the gateway addresses that are reserved for the hosts, because no user named them. The value is
@@ -46,18 +45,42 @@ export function userGatewayOf(network: Network, family: 4 | 6): string | undefin
   return gateway === '' ? undefined : gateway;
 }
 
+/**
+ * Undefined if nobody has chosen the owner. `configured` is the key `host-gateway` of a network in this
+ * host's configuration.
+ */
+export function gatewayOwnerOf(
+  network: Network,
+  family: 4 | 6,
+  configured?: boolean,
+): 'hosts' | 'router' | undefined {
+  const label = network.labels?.[STORED_OPTIONS.hostGateway.label];
+  if (label === 'false' || configured === false) return 'router';
+  return label === 'true' || configured === true || isGatewayReserved(network, family) ? 'hosts' : undefined;
+}
+
+/** A gateway address that a user has named, and whose owner nobody has chosen. */
+export function unownedGatewayOf(network: Network): string | undefined {
+  const unowned = ([4, 6] as const).filter((family) => gatewayOwnerOf(network, family) === undefined);
+  return unowned.map((family) => userGatewayOf(network, family)).find((ip) => ip !== undefined);
+}
+
 /** Completes "the network …" with the reason why the hosts may not be its gateway. */
 export function gatewayObstacle(network: Network): string | undefined {
   if (network.internal) return 'is internal';
-  if (levelOf(network, 'no-host-gateway') > 0) return 'has --opt host-gateway=false';
+  if (gatewayOwnerOf(network, 4) === 'router') return 'has --opt host-gateway=false';
 
-  // A router of the user may hold an address that the user named.
-  const named = userGatewayOf(network, 4) ?? userGatewayOf(network, 6);
-  return named === undefined ? undefined : `was created with the gateway ${named}`;
+  const unowned = unownedGatewayOf(network);
+  return unowned === undefined ? undefined : `has the gateway ${unowned} without --opt host-gateway=true`;
 }
 
 /** Completes "the network …" with the reason why it cannot have this option. */
 export function optionObstacle(network: Network, key: OptionKey): string | undefined {
+  if (key === 'hostGateway') {
+    const option = GATEWAY_OPTIONS.find((each) => optionLevel(network.labels ?? {}, each) > 0);
+    return option && `has --opt ${STORED_OPTIONS[option].name}`;
+  }
+
   const { needs } = STORED_OPTIONS[key];
   if (needs === undefined) return undefined;
 

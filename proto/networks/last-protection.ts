@@ -10,6 +10,7 @@ import type { MadeNetwork } from '../state/values/network.ts';
 import { TIMES_LABEL, onlyLabels, rulesMarkOf, timeOf, withRulesMark } from './change-times.ts';
 import type { Labels } from './change-times.ts';
 import { addedFixedLabels, expectedProtections, fixedProtectionLabels } from './fixed-protections.ts';
+import { gatewayOwnerOf } from './host-gateway.ts';
 import { UNTIMED_REVISION, withLaterOptions, withOptionOf } from './option-merge.ts';
 import { INHERITED_OPTIONS, RESTORED_OPTIONS, STORED_OPTIONS } from './options.ts';
 import type { InheritedOption } from './options.ts';
@@ -106,12 +107,19 @@ function withLabels(protection: LastProtection, added: Labels): LastProtection {
   return supersedes(next, protection) ? next : { ...next, revision: next.revision + 1 };
 }
 
-/** The labels that a successor inherits. They include the times, and so the mark of the stored rules. */
+/**
+ * The labels that a successor inherits. They include the times, and so the mark of the stored rules, and tell
+ * whether the hosts owned the gateway.
+ */
 export function inheritedLabels(labels: Labels): Labels {
   const keys: string[] = INHERITED_OPTIONS.flatMap((option) =>
     strictness(labels, option) > 0 ? STORED_OPTIONS[option].labels : [],
   );
-  return onlyLabels(labels, [...keys, TIMES_LABEL]);
+  const isOfHosts = gatewayOwnerOf({ labels }, 4) === 'hosts' && gatewayOwnerOf({ labels }, 6) === 'hosts';
+  return {
+    ...onlyLabels(labels, [...keys, TIMES_LABEL]),
+    ...(isOfHosts && { [STORED_OPTIONS.hostGateway.label]: 'true' }),
+  };
 }
 
 /** Merges two versions of one removal, like those of a network. The result may be either of them. */

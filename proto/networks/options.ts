@@ -3,7 +3,8 @@
  * inherited. agent/overlay/networks/option-table.ts adds what users see.
  *
  * An option is stored as the label `overlayd.NAME`, and only if it differs from its default, except for the
- * policy mode `off`. A host keeps a label that it does not know, and behaves as with the default.
+ * policy mode `off` and `host-gateway=true`. A host keeps a label that it does not know, and behaves as with
+ * the default.
  */
 import type { NetworkOrigin } from '../state/values/network.ts';
 
@@ -75,7 +76,12 @@ const ROWS = {
     protection: { texts: ['protected by egress-via'], isRestored: true },
   },
   hostSource: { name: 'host-source', letter: 'h' },
-  hostGateway: { name: 'host-gateway' },
+  hostGateway: {
+    name: 'host-gateway',
+    letter: 'o',
+    levelOf: (text) => Number(text === 'false'),
+    protection: { texts: ['protected by host-gateway=false'], isRestored: true },
+  },
   masquerade: { name: 'masquerade' },
 } as const satisfies Record<string, OptionRow>;
 

@@ -41,12 +41,6 @@ export const PROTECTIONS = {
     loss: 'is not internal, but a removed network of that name was',
     nameWeight: 1,
   },
-  'no-host-gateway': {
-    isOn: ({ labels }) => labels?.[STORED_OPTIONS.hostGateway.label] === 'false',
-    text: 'protected by host-gateway=false',
-    loss: 'lets the hosts be its gateway, but a removed network of that name had host-gateway=false',
-    nameWeight: 0,
-  },
 } satisfies Record<string, FixedRow>;
 
 export type FixedProtection = keyof typeof PROTECTIONS;

@@ -35,8 +35,8 @@ export function withMissedUpdates(
   const predecessors = distinctLabels(earlier);
 
   let { labels } = network.made;
-  const settings = { ...network.made, gateway: network.gateway };
   for (const option of INHERITED_OPTIONS) {
+    const settings = { ...network.made, gateway: network.gateway, labels };
     if (optionObstacle(settings, option) !== undefined) continue;
 
     const missed = missedOptionLabels(network, earlier, option);

@@ -211,7 +211,7 @@ await t.test('a refusal names its line, and no other part of the file is applied
     ],
     ['red: { internal: true }', /"internal" of network "red" is false/],
     ['red: { labels: { team: db } }', /the label "team" of network "red" is web/],
-    ['red: { options: { host-gateway: false } }', /"host-gateway" of network "red" is true/],
+    ['red: { options: { masquerade: false } }', /"masquerade" of network "red" is true/],
     ['vault: { encrypted: false }', /"encrypted" of network "vault" is true/],
     ['vault: { mtu: 1451 }', /"mtu" of network "vault" is 1418/],
     ['blue: { vni: 77 }', /VNI 77 is already used by network "red"\n.*omit the key "vni"/],

@@ -16,9 +16,9 @@ export const listOn = ({ daemon }: Host): string =>
 /** The settings that rule out an inherited list. */
 export const OBSTACLES: Record<string, Partial<NetworkCreate>> = {
   'is internal': { internal: true },
-  'host-gateway=false': { labels: { 'overlayd.host-gateway': 'false' } },
   'masquerade=false': { labels: { 'overlayd.masquerade': 'false' } },
-  'the gateway 10.60.0.9': { subnets: ['10.60.0.0/24'], gateways: ['10.60.0.9'] },
+  // The next network inherits this one, so it comes last.
+  'host-gateway=false': { labels: { 'overlayd.host-gateway': 'false' } },
 };
 
 export async function threeHosts(test: Test) {

@@ -52,6 +52,7 @@ const DECISIONS: readonly Move[] = [
   `${CREATE}; ${RUN}`,
   `update H N ${OPTION}`,
   'update H N policy=labels; wait 2; clock H -300; update H N policy=deny; clock H 0',
+  'update H N host-gateway=(false|false|true)',
   'encrypt H N',
   'encrypt H N; purge H N; create H N (|encrypted=false); confirm H N',
   `divert H N (O|O H); ${RUN}`,

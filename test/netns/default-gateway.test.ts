@@ -3,14 +3,17 @@ import type { Test } from 'tap';
 import type { Container, Daemon, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import type { NetworkDetail } from '../../agent/overlay/networks/schemas.ts';
-import { isAnswered, keepNeighbours } from './answers.ts';
+import { doctorApi } from '../../agent/inspect/doctor/api.ts';
+import { commandsIn } from '../../agent/platform/base/printed-commands.ts';
 import { allKnown, testbedFor } from './cluster.ts';
 import { DriverCalls } from './driver-containers.ts';
 import type { DriverNetwork } from './driver-containers.ts';
 import { Sandbox } from './driver-sandbox.ts';
 import { gatewayFindings } from './gateway-host.ts';
 import { netnsTest } from './guard.ts';
+import { BEHIND_ROUTER, addOwnRouter, bypasses } from './own-router.ts';
 import { SILENCE_MS, pings, seenAs, serve } from './outside.ts';
+import { apiOf } from './tokens.ts';
 
 const PROGRAMS = ['iptables', 'ping', 'sysctl', 'nft', 'conntrack', 'busybox'];
 const PATIENCE_MS = 30_000;
@@ -127,7 +130,7 @@ netnsTest('the gateway of each kind of network', PROGRAMS, async (t) => {
   const echoes = async (from: Host | Container, to: string, port: number): Promise<boolean> =>
     (await from.exec(['sh', '-c', `echo hello | busybox nc -w 20 ${to} ${port}`])).stdout === 'hello\n';
 
-  await t.test('a gateway address that nobody holds leads to the host', async (sub) => {
+  await t.test('a gateway address that the user has named leads to the host', async (sub) => {
     sub.same(web.gateways, gateways);
     for (const [i, gateway] of gateways.entries()) {
       sub.equal(await seenAs(web.place, gateway), web.ips[i], `TCP to ${gateway}`);
@@ -204,45 +207,65 @@ netnsTest('the gateway of each kind of network', PROGRAMS, async (t) => {
 
 netnsTest("the user's own router at the gateway address", PROGRAMS, async (t) => {
   const { hosts, outside, daemons, driver } = await start(t, 2);
-  const gateways = ['10.55.0.254', 'fd55::fe'];
-  /** Only the router has these addresses. */
-  const behind = ['198.51.100.1', '2001:db8::1'];
-  const shop = await driver.createNetwork('shop', ['10.55.0.0/16', 'fd55::/64'], gateways);
+  const gateways = ['10.55.0.254', 'fd55::fe'] as const;
+  const outsideIps = [outside.ipv4, outside.ipv6];
+  const shop = await driver.createNetwork('shop', ['10.55.0.0/16', 'fd55::/64'], [...gateways]);
   const attach = async (): Promise<boolean> =>
     (await daemons[1]!.client('networks', 'attach', 'shop', '--tap', 'ov77')).status === 0;
   await until('the second host is attached', PATIENCE_MS, attach);
-  /** It sends nothing unasked that names its addresses. */
-  const addRouter = (): Container => {
-    const router = hosts[1].addContainer({ parent: 'ov77', ipv4: '10.55.0.254' });
-    router.ip('addr', 'add', 'fd55::fe/64', 'dev', 'eth0', 'nodad');
-    for (const address of behind) router.ip('addr', 'add', address, 'dev', 'lo');
-    return router;
-  };
-  const router = addRouter();
-  const neighbour = hosts[1].addContainer({ parent: 'ov77', ipv4: '10.55.9.9' });
   const sandbox = new Sandbox(hosts[0], driver);
-  const endpoint = await sandbox.join(shop);
+  t.same((await sandbox.join(shop)).gateways, gateways);
   const { place } = sandbox;
-  t.same(endpoint.gateways, gateways);
-  t.ok(await isAnswered(place, neighbour.ipv4), 'both hosts know each other on the network');
-  for (const address of behind)
-    t.ok(await isAnswered(place, address), `the first packet to ${address} uses the router`);
   const hasRoute = (): boolean => hosts[0].ip('route').includes('overlayd0');
+  const usesRouter = async (): Promise<void> => {
+    place.ip('neigh', 'flush', 'all');
+    for (const ip of BEHIND_ROUTER) await until(`${ip} is reached`, PATIENCE_MS, () => pings(place, ip));
+  };
+
+  const router = addOwnRouter(hosts[1], 'ov77', gateways);
+  const refusal = await until('the doctor reports the router', PATIENCE_MS, async () => {
+    await router.exec(['busybox', 'arping', '-U', '-c', '1', '-I', 'eth0', router.ipv4]);
+    const findings = await apiOf(daemons[1]!).ask(doctorApi.findings);
+    return findings.find(({ what }) => what.includes('cannot take 10.55.0.254'));
+  });
+  t.same(await bypasses(place, gateways, outside), outsideIps, 'the hosts keep a gateway that they own');
+
+  await spawned(outside, ECHO_SERVER);
+  const clients = outsideIps.map((to) => place.spawn([process.execPath, '-e', ECHO_CLIENT, to]));
+  const sendLine = (): void =>
+    clients.forEach((client) => process.kill(Number(/pid (\d+)/.exec(client.log())![1]), 'SIGUSR2'));
+  for (const line of ['line 1', 'line 2']) {
+    await until(`${line} is echoed`, PATIENCE_MS, () =>
+      clients.every((client) => client.log().includes(line)),
+    );
+    if (line === 'line 1') sendLine();
+  }
+
+  const [fix] = commandsIn(refusal.cure!);
+  t.match(await daemons[1]!.client(...fix!.command.split(' ').slice(1)), {
+    status: 0,
+    stdout: /host-gateway=false/,
+  });
   await until('the host removes its route', PATIENCE_MS, () => !hasRoute());
+  await until('the host stops forwarding', PATIENCE_MS, async () => !(await pings(place, outside.ipv6)));
+  sendLine();
+  await usesRouter();
 
   router.remove();
   await daemons[1]!.client('networks', 'detach', 'shop', '--force');
-  await until('the host is the gateway again', PATIENCE_MS, hasRoute);
-  place.ip('neigh', 'flush', 'all');
-  for (const address of [outside.ipv4, outside.ipv6])
-    await until(`the container reaches ${address}`, 2 * PATIENCE_MS, () => pings(place, address));
+  await until('the doctor misses the router', PATIENCE_MS, async () =>
+    (await gatewayFindings(daemons[0]!)).some(({ what }) => what.includes('no container or machine has')),
+  );
+  t.same(await bypasses(place, gateways, outside), [], 'nothing bypasses the stopped router');
+  for (const client of clients) t.notMatch(client.log(), 'line 3', 'nor does an older connection');
 
-  await keepNeighbours(place);
+  await daemons[0]!.stop('SIGKILL');
+  const restarted = hosts[0].startDaemon({ args: ['--docker-plugin', driver.socket] });
+  await restarted.ready(1);
+  t.same(await bypasses(place, gateways, outside), [], 'nor after a restart');
+  t.notOk(hasRoute());
+
   await until('the second host is attached again', PATIENCE_MS, attach);
-  addRouter();
-  for (const address of behind)
-    await until(`a router that starts later gets the packets to ${address}`, PATIENCE_MS, () =>
-      pings(place, address),
-    );
-  t.not((await place.exec(['ping', '-n', '-c1', '-W1', outside.ipv4])).status, 0, 'and the host gets none');
+  addOwnRouter(hosts[1], 'ov77', gateways);
+  await usesRouter();
 });

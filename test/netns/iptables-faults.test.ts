@@ -224,7 +224,7 @@ netnsTest('a gateway address that nobody has', PROGRAMS, async (t) => {
   t.match(await gatewayFindings(scene.daemon), [
     {
       what: /no container or machine has the gateway address 172\.28\.0\.1 .* "shop"/,
-      cure: /without the option host-gateway=false/,
+      cure: /networks update shop --opt host-gateway=true/,
     },
   ]);
   await scene.daemon.client('networks', 'attach', 'shop', '--tap', 'ov77');

@@ -68,10 +68,10 @@ rootTest('egress hosts with real runtimes', problem, async (t) => {
     sub.equal(await home.sh('docker network connect option both && docker start -a both'), fromServer);
   });
 
-  await t.test("an update is refused if the gateway may be the user's router", async (sub) => {
-    await home.sh(`${CREATE} ${subnets(69)} --gateway 10.69.0.254 router`);
+  await t.test("an update is refused if the gateway is the user's router", async (sub) => {
+    await home.sh(`${CREATE} ${subnets(69)} --gateway 10.69.0.254 -o host-gateway=false router`);
     await untilKnown('router');
-    await sub.rejects(update('router'), /was created with the gateway 10.69.0.254/);
+    await sub.rejects(update('router'), /has --opt host-gateway=false/);
   });
 
   await withoutLeaks(

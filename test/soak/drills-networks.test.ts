@@ -90,12 +90,12 @@ netnsTest('the settings of networks', ['ping', 'sysctl', 'iptables'], async (t) 
   });
 
   await t.test('a network loses two protections, and one command restores both', async (t) => {
-    await a.type('overlayd networks create lab --encrypted --opt host-gateway=false');
+    await a.type('overlayd networks create lab --encrypted --internal');
     let lab = await a.attach('lab', 'lab');
     await runDrill(t, {
       ...hosts,
       check: 'lost-protection',
-      what: /had host-gateway=false/,
+      what: /"lab" is not internal/,
       async mishap() {
         await lab.detach();
         await replace('lab', '--opt encrypted=false');

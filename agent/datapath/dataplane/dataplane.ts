@@ -299,6 +299,8 @@ export type DataplaneEvent =
   | ({ readonly type: 'ip-learned'; readonly isSolicited: boolean } & PortAddress)
   /** A local MAC has replied to the router's ARP request or neighbour solicitation. */
   | ({ readonly type: 'ip-confirmed' } & PortAddress)
+  /** A machine has claimed the gateway address. The core has dropped a local claim of a reserved address. */
+  | ({ readonly type: 'gateway-claimed' } & Omit<PortAddress, 'port'>)
   /** The standby has ended. */
   | { readonly type: 'activated' }
   | { readonly type: 'command-failed'; readonly op: string }
@@ -484,7 +486,10 @@ export interface Dataplane {
   updateBinding(port: number, binding: PortBinding | undefined): void;
   /** Announces an address on the network on behalf of a MAC behind a port. */
   announceFrom(port: number, ip: string, mac: number): void;
-  /** Asks a local MAC whether it has an address. Its reply is an `ip-confirmed` event, or a `refused` one. */
+  /**
+   * Asks a local MAC whether it has an address. Its reply is an `ip-confirmed` event, or a `refused` one. The
+   * MAC 0 asks all machines of the network.
+   */
   solicit(network: number, ip: string, mac: number): void;
   /** Removes an address that was learnt on a local port, unless another MAC has it by now. */
   forgetIp(network: number, ip: string, mac: number): void;

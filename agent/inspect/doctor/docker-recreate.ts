@@ -21,13 +21,14 @@ type Texts = Readonly<Record<string, string>>;
 
 export type KnownNetwork = Pick<NetworkDetail, 'name'> & Partial<NetworkDetail>;
 
-/** The options and labels that "overlayd networks update" may have outdated. */
+/**
+ * The options and labels that "overlayd networks update" may have outdated. Docker's own `host-gateway=false`
+ * stays in force on its host.
+ */
 const CHANGEABLE = new Set([
-  ...UPDATABLE_KEYS.map((key) => NETWORK_OPTIONS[key]).flatMap(({ name, label, alias }) => [
-    name,
-    label,
-    alias,
-  ]),
+  ...UPDATABLE_KEYS.filter((key) => key !== 'hostGateway')
+    .map((key) => NETWORK_OPTIONS[key])
+    .flatMap(({ name, label, alias }) => [name, label, alias]),
   'encrypted',
   'overlayd.encrypted',
 ]);
@@ -75,6 +76,8 @@ export function recreateWithDriver(
   if (ours.encrypted === true) options['encrypted'] = 'true';
   for (const key of OPTION_KEYS) {
     const value = storedOptionOf(ours, key);
+    // The next network inherits the hosts as its gateway.
+    if (key === 'hostGateway' && value === true) continue;
     if (isStored(key, value)) options[NETWORK_OPTIONS[key].name] = `${value}`;
   }
   // The reserved addresses are in the wrong subnet.

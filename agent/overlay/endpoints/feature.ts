@@ -44,7 +44,7 @@ export interface EndpointsFeatureOptions extends Pick<
 > {
   readonly self: string;
   readonly runtimes: readonly Runtime[];
-  readonly networks: LinksOptions['networks'];
+  readonly networks: LinksOptions['networks'] & PortGuardOptions['networks'];
   readonly portPolicy: LinksOptions['portPolicy'];
   readonly addresses: EndpointsOptions['addresses'] & { restore(held: Iterable<ClaimedAddress>): void };
   readonly dataplane: PortGuardOptions['dataplane'];

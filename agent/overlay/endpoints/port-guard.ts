@@ -16,8 +16,10 @@ import type { Finding } from '../../platform/base/findings/finding.ts';
 import type { Log } from '../../platform/base/log.ts';
 import { unwatchAll, watchBatched } from '../../platform/base/signal.ts';
 import type { Unwatch } from '../../platform/base/signal.ts';
+import { ipFamily } from '../../platform/config/address.ts';
 import type { Dataplane, RefusedFrame } from '../../datapath/dataplane/dataplane.ts';
 import type { Reconciler } from '../../datapath/forwarding/reconciler.ts';
+import { gatewayOf, gatewayOwnerOf, hostAddressOf } from '../networks/host-gateway.ts';
 import { optionOf } from '../networks/options.ts';
 import type { GuardMode } from '../networks/options.ts';
 import type { OpenNetworks } from '../networks/open-networks.ts';
@@ -29,7 +31,7 @@ import { Refusals } from './refusals.ts';
 export interface PortGuardOptions {
   readonly endpoints: EndpointSource;
   readonly links: Pick<Links, 'onPort' | 'listOpen'>;
-  readonly networks: Pick<OpenNetworks, 'joined' | 'local'>;
+  readonly networks: Pick<OpenNetworks, 'joined' | 'local' | 'egress'>;
   readonly dataplane: Pick<Dataplane, 'events' | 'announceFrom' | 'limits' | 'fdb'>;
   readonly reconciler: Pick<Reconciler, 'takeIp' | 'hasIp' | 'keepOnlyIps' | 'remove' | 'view' | 'changed'>;
   /** Whether the endpoint's container has CAP_NET_ADMIN. May reject. */
@@ -93,6 +95,8 @@ export class PortGuard {
     const link = links.onPort(event.port);
     const isAnnounced = event.claim === 'announced';
     if (link === undefined || (!isAnnounced && this.#isTaken(link, ip))) return;
+    if (this.#isOfHosts(link, ip)) return this.#note({ ...event, reason: 'guard-gateway' });
+
     let why: string | undefined;
     try {
       why = this.#whyNever(link, ip) ?? (await this.#whyNotAllowed(link.endpoint));
@@ -105,6 +109,20 @@ export class PortGuard {
       why = (err as Error).message;
     }
     if (why !== undefined) this.#note(event, why);
+  }
+
+  /** Whether this is the hosts' gateway address. */
+  #isOfHosts({ endpoint, network }: OpenLink, ip: string): boolean {
+    const { local, egress } = this.#options.networks;
+    const definition = local.find(endpoint.network);
+    const family = ipFamily(ip);
+    if (definition === undefined || hostAddressOf(definition, family) !== ip) return false;
+
+    const owner = gatewayOwnerOf(definition, family, network.hostGateway);
+    if (owner !== undefined || gatewayOf(definition, family) !== undefined) return owner === 'hosts';
+
+    // No user has named the address. On a configured network, this host may have left it to a router.
+    return !network.isConfigured || egress.expected(definition.id).includes(family);
   }
 
   #whyNever({ endpoint, network }: OpenLink, ip: string): string | undefined {

@@ -6,6 +6,7 @@ import type { Log } from '../../platform/base/log.ts';
 import { limited } from '../../platform/base/findings/finding.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
 import { aged } from '../../platform/base/findings/notices.ts';
+import { ownRouterFix } from '../networks/host-gateway.ts';
 import { nameOf } from './endpoint.ts';
 import type { Endpoint } from './endpoint.ts';
 import type { OpenLink } from './links.ts';
@@ -97,6 +98,11 @@ function findingOf(
       return finding('its DHCP server replies are refused', allowAll);
     case 'guard-ra':
       return finding('its IPv6 router advertisements are refused', allowAll);
+    case 'guard-gateway':
+      return finding(
+        `address ${ip} is refused, because the hosts are the gateway there`,
+        ownRouterFix(network),
+      );
     case 'guard-mac':
       return finding(`frames from MAC ${mac}, which is not its own, are refused`, allowAll);
     default:

@@ -8,6 +8,7 @@ import type { NetworkConfig } from '../../platform/config/run-config.ts';
 import type { LocalRoute } from '../networks/subnets/local-routes.ts';
 import { describeRoute, otherSubnetFix } from '../networks/subnets/route-overlaps.ts';
 import { OWN_METRIC } from './plan.ts';
+import { ownerChoice } from '../networks/host-gateway.ts';
 import type { GatewayNetwork, Obstacle, Refusal } from './plan.ts';
 
 export interface Cause {
@@ -102,8 +103,11 @@ export function failureCause({ name }: GatewayNetwork, failure: Error): Cause {
   };
 }
 
+const LOCAL_OPTION = 'Also create a Docker network that has the option host-gateway=false again without it.';
+
 /** For a network whose gateway is the user's own router. */
-export function userGatewayCause({ name, userGateway }: GatewayNetwork, isHeld: boolean): Cause {
+export function userGatewayCause(network: GatewayNetwork, isHeld: boolean): Cause {
+  const { name, userGateway } = network;
   return isHeld
     ? {
         why: `network "${name}" has your own gateway ${userGateway}, so this host does not forward its traffic`,
@@ -111,7 +115,7 @@ export function userGatewayCause({ name, userGateway }: GatewayNetwork, isHeld: 
       }
     : {
         why: `no container or machine has the gateway address ${userGateway} that was given for network "${name}"`,
-        fix: `Run your own gateway at ${userGateway}, or create the network again without the option host-gateway=false.`,
+        fix: `Run your own gateway at ${userGateway}, or let the hosts be the gateway: ${ownerChoice(network, true)}. ${LOCAL_OPTION}`,
       };
 }
 
@@ -126,6 +130,6 @@ export const NO_HOST_LINK: Cause = {
 export function noGatewayCause(name: string): Cause {
   return {
     why: `this host is not the gateway of network "${name}", which has no gateway`,
-    fix: `Create the network again, not internal, with a gateway, and without the option host-gateway=false. ${USE_A_BRIDGE}`,
+    fix: `Create the network again, not internal, with a gateway, and with the option host-gateway=true. ${USE_A_BRIDGE}`,
   };
 }

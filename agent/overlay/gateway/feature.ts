@@ -48,6 +48,7 @@ import { natRulesOf } from './nat-changes.ts';
 import type { NatRule } from './nat-changes.ts';
 import { gatewayNetworks, hasContainers, inheritedLink } from './networks.ts';
 import type { RuntimeUse } from './networks.ts';
+import { GatewayOwners } from './owners.ts';
 import { outbound, planGateways } from './plan.ts';
 import type { GatewayNetwork, GatewayPlan, GatewayRow, Link } from './plan.ts';
 import { RouteCache } from './route-cache.ts';
@@ -90,6 +91,7 @@ export class GatewayFeature implements Feature {
   readonly #link: HostLink;
   readonly #dns: GatewayDns;
   readonly #missing: MissingRoutes;
+  readonly #owners: GatewayOwners;
   /** One for each of FAMILIES. */
   readonly #egress: readonly Egress[];
   readonly #task = new CoalescedTask(() => this.#sync());
@@ -116,6 +118,13 @@ export class GatewayFeature implements Feature {
       endpoints: options.endpoints,
       isKubernetes,
       defaultNetwork: () => running.now.networks.find(({ isDefault }) => isDefault),
+    });
+
+    this.#owners = new GatewayOwners({
+      ...options,
+      stateDir: running.now.stateDir,
+      gateways: () => this.networks(),
+      changes: [options.networks.joined.changed, ...this.#changes()],
     });
 
     const mtu = defaultTapMtu(underlayMtu, ipFamily(dataPathAddr), false);
@@ -246,6 +255,7 @@ export class GatewayFeature implements Feature {
       ...(await this.conntrack.findings()),
       ...this.#missing.findings(isEgressHost),
       ...withoutRouter.map((network) => cutOff(userGatewayCause(network, false))),
+      ...this.#owners.findings(),
       ...this.#dns.findings(),
       ...this.#egress.flatMap((egress) => [
         ...egress.findings((id) => hasContainers(endpoints, id) || isEgressHost(id)),
@@ -286,7 +296,7 @@ export class GatewayFeature implements Feature {
   }
 
   #watch(): Unwatch {
-    const { dataplane, gossip, reconciler, networks, endpoints, runtimeNetworks, log } = this.#options;
+    const { dataplane, gossip, networks, endpoints, log } = this.#options;
     const refresh = (): void => void this.refresh();
 
     dataplane.events.watch((event) => {
@@ -310,6 +320,8 @@ export class GatewayFeature implements Feature {
       kernel.changed.watch(() => this.#routes.forget()),
       networks.joined.changed.watch(refresh),
       networks.ownSubnets.changed.watch(refresh),
+      this.#owners.watch(),
+      this.#owners.changed.watch(refresh),
       endpoints.watch((change) => this.#handleEndpoint(change)),
       // A route must give way to a host inside its subnet. `isPending` covers the end of such a conflict.
       watchAddresses(gossip, (members) => {
@@ -325,13 +337,7 @@ export class GatewayFeature implements Feature {
       // Few of these changes concern the gateway. A new MAC, for example, does only if it takes a gateway
       // address.
       watchBatched(
-        [
-          endpoints,
-          runtimeNetworks.networksChanged,
-          networks.definitions.resolved,
-          gossip.changed.clusterRecords,
-          reconciler.changed.endpoints,
-        ],
+        this.#changes(),
         () => {
           const isStale = JSON.stringify(this.#allNetworks()) !== this.#synced;
           if (isStale) refresh();
@@ -340,6 +346,18 @@ export class GatewayFeature implements Feature {
         { seconds: BATCH_SECONDS, audit: { subject: "the gateway's networks", log: this.#options.log } },
       ),
     );
+  }
+
+  /** Besides a change of this host's networks, these signals can change the result of `networks`. */
+  #changes(): Watchable<unknown>[] {
+    const { gossip, reconciler, networks, endpoints, runtimeNetworks } = this.#options;
+    return [
+      endpoints,
+      runtimeNetworks.networksChanged,
+      networks.definitions.resolved,
+      gossip.changed.clusterRecords,
+      reconciler.changed.endpoints,
+    ];
   }
 
   /**
@@ -360,7 +378,14 @@ export class GatewayFeature implements Feature {
     const { networks, endpoints, reconciler, runtimeNetworks, running } = this.#options;
     const self = running.now.nodeName;
     const runtimeUse = (id: string): RuntimeUse => runtimeNetworks.useOf(id);
-    return gatewayNetworks({ ...networks, self, endpoints, runtimeUse, view: reconciler.view });
+    return gatewayNetworks({
+      ...networks,
+      self,
+      endpoints,
+      runtimeUse,
+      view: reconciler.view,
+      owners: this.#owners,
+    });
   }
 
   /** Whether a container or machine on the network has the address. */

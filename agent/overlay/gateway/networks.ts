@@ -1,18 +1,18 @@
 /**
  * Decides whether this host is the gateway of each network that it is attached to, or whose records it reads.
  *
- * A gateway address is either reserved for the hosts, or belongs to the container or machine that uses it. In
- * the second case the host is the gateway only while the address is unused
- * (core-wasm/tables/gateway-holder.ts), and has no route to the network otherwise.
+ * A gateway address belongs to the hosts or to the user's own router. In the second case the packet core has
+ * no gateway row and this host no route, whether the router runs or not. owners.ts describes the networks
+ * whose owner is not chosen yet.
  */
 import type { EndpointSource } from '../endpoints/endpoint.ts';
 import type { NetworkDefinitions } from '../networks/definitions/definitions.ts';
 import { egressHostsOf } from '../networks/egress-via.ts';
 import {
   gatewayOf,
+  gatewayOwnerOf,
   hostAddressOf,
   hostGatewayOf,
-  isGatewayReserved,
   subnetOf,
   userGatewayOf,
 } from '../networks/host-gateway.ts';
@@ -33,6 +33,7 @@ export interface GatewaySources {
   readonly endpoints: Pick<EndpointSource, 'list'>;
   readonly runtimeUse: (network: string) => RuntimeUse;
   readonly view: { ipOwner(vni: number, ip: string): unknown };
+  readonly owners: { hasRouter(network: string): boolean };
 }
 
 /** The settings that the container runtime on this host has for a network. */
@@ -67,7 +68,7 @@ export function gatewayNetworks(sources: GatewaySources): GatewayNetwork[] {
     if (definition === undefined) return [];
     return FAMILIES.map((family) => ({
       ...factsOf(sources, index, definition, family),
-      gateway: isGatewayReserved(definition, family) ? hostGatewayOf(definition, family) : undefined,
+      gateway: gatewayOwnerOf(definition, family) === 'hosts' ? hostGatewayOf(definition, family) : undefined,
       isReserved: true,
       isPassive: !egressHostsOf(definition.labels).includes(sources.self),
     }));
@@ -84,27 +85,48 @@ function attachedNetwork(
   // Every host is attached to its configured networks. It changes its firewall and routes for them only when
   // containers need that.
   const isConfigured = joined.isConfigured || definition.createdBy === '';
-  const isLinkNeeded =
-    !runtime.isOptedOut && (!isConfigured || hasContainers(sources.endpoints, definition.id));
+  const isUsed = hasContainers(sources.endpoints, definition.id);
+  const isLinkNeeded = !runtime.isOptedOut && (!isConfigured || isUsed);
   const isInternal = definition.internal || runtime.isInternal;
   const internal = isInternal && { isInternal, sourcePorts: sourcePortsOf(sources, definition) };
-  return FAMILIES.map((family) => {
-    const facts = { ...factsOf(sources, joined.index, definition, family), ...internal };
+
+  return FAMILIES.map((family): GatewayNetwork => {
+    const facts = { ...factsOf(sources, joined.index, definition, family), ...internal, isConfigured };
+    const userGateway = definition.internal ? undefined : userGatewayOf(definition, family);
+    const withoutHosts = { ...facts, gateway: undefined, userGateway, isReserved: true };
     const address = hostAddressOf(definition, family);
-    const isForHosts = !isConfigured && isGatewayReserved(definition, family);
-    if (address === undefined || (!isLinkNeeded && !isForHosts)) {
-      const userGateway = definition.internal ? undefined : userGatewayOf(definition, family);
-      return { ...facts, gateway: undefined, userGateway, isReserved: true };
+    const owner = gatewayOwnerOf(definition, family, joined.hostGateway);
+    const hasRouter = sources.owners.hasRouter(definition.id);
+    if (address === undefined || owner === 'router' || (owner === 'hosts' && hasRouter)) return withoutHosts;
+
+    const withHosts = { ...facts, gateway: address, isReserved: true, hasNoLink: !isLinkNeeded };
+    if (owner === 'hosts')
+      return isLinkNeeded || !isConfigured ? withHosts : { ...withoutHosts, userGateway: undefined };
+
+    // Containers on a TAP get no default route via an address that no user has named.
+    const isNamed = gatewayOf(definition, family) !== undefined;
+    const mayRecordRouter = !definition.internal && (isNamed || isUsed);
+    const mayBeHeld =
+      isNamed ||
+      runtime.isGatewayGiven ||
+      isConfigured ||
+      joined.tap !== undefined ||
+      hasTaps(sources, definition);
+    if (hasRouter || (mayBeHeld && isHeld(sources, definition, address))) {
+      const choice = mayRecordRouter ? 'router-seen' : undefined;
+      return { ...withoutHosts, userGateway: definition.internal ? undefined : address, choice };
     }
-    if (isForHosts) return { ...facts, gateway: address, isReserved: true, hasNoLink: !isLinkNeeded };
-    if (sources.view.ipOwner(definition.vni, address) !== undefined)
-      return { ...facts, gateway: address, userGateway: address, isReserved: false, hasNoLink: true };
-    // Probing for another owner of the address delays the first packet. It is skipped if no user named the
-    // address and no machine can have it.
-    const isNamed = gatewayOf(definition, family) !== undefined || runtime.isGatewayGiven;
-    const mayBeHeld = isNamed || isConfigured || joined.tap !== undefined || hasTaps(sources, definition);
-    return { ...facts, gateway: address, isReserved: !mayBeHeld };
+    if (!isLinkNeeded) return withoutHosts;
+
+    const choice = isNamed && mayRecordRouter ? 'open' : undefined;
+    return { ...withHosts, isReserved: !mayBeHeld, mayRecordRouter, choice };
   });
+}
+
+/** Whether a machine on any host has the address, or a container on this host has taken it. */
+function isHeld({ view, endpoints }: GatewaySources, { id, vni }: NetworkDefinition, ip: string): boolean {
+  if (view.ipOwner(vni, ip) !== undefined) return true;
+  return endpoints.list().some(({ network, floating }) => network === id && floating?.includes(ip) === true);
 }
 
 /**

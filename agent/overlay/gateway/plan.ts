@@ -32,6 +32,15 @@ export interface GatewayNetwork extends InternalFacts {
   readonly userGateway?: string | undefined;
   /** The gateway address is reserved for the hosts, so no container or machine may use it. */
   readonly isReserved: boolean;
+  /** The network comes from the configuration, so no update can change it. */
+  readonly isConfigured?: boolean;
+  /** Containers use the gateway address, which has no chosen owner: a machine that takes it keeps it. */
+  readonly mayRecordRouter?: boolean;
+  /**
+   * The user should choose the owner. With `open`, this host acts as the gateway at an address that the user
+   * has named. With `router-seen`, a machine has or had the address.
+   */
+  readonly choice?: 'open' | 'router-seen' | undefined;
   readonly masquerade: boolean;
   /** The network has `--opt routed`: its containers can reach those of all other routed networks. */
   readonly isRouted: boolean;

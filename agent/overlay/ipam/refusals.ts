@@ -21,6 +21,9 @@ const REASON_TEXTS = {
   silent: 'did not answer',
 } as const;
 
+export const GATEWAY_HINT =
+  'Choose another address. Your own router adds the gateway address itself, which needs the capability NET_ADMIN and the network option host-gateway=false.';
+
 export function refusalOf(
   pool: NetworkPool,
   address: bigint,
@@ -40,7 +43,7 @@ export function refusalOf(
     );
   const why = reason === 'special' ? 'is the network, broadcast or gateway address of' : 'is not in';
   return new OverlaydError('OVL_ADDRESS_INVALID', `${text} ${why} ${subnet} of network "${name}"`, {
-    hint: 'Choose another address.',
+    hint: address === pool.gateway ? GATEWAY_HINT : 'Choose another address.',
     exitCode: 2,
   });
 }

@@ -9,6 +9,7 @@ import { gatewayOf, userGatewayOf } from '../../../proto/networks/host-gateway.t
 import { GATEWAY_OPTIONS } from '../../../proto/networks/options.ts';
 import { firstAddress } from '../../../proto/prefix.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
+import { setting } from '../../platform/base/setting.ts';
 import type { NetworkDefinition } from './interface.ts';
 import { NETWORK_OPTIONS, isSet, optionOf } from './options.ts';
 import type { GivenOptions, OptionKey } from './options.ts';
@@ -18,8 +19,10 @@ export {
   RESERVED_GATEWAY_LABEL,
   gatewayObstacle,
   gatewayOf,
+  gatewayOwnerOf,
   isGatewayReserved,
   needsHostGateway,
+  unownedGatewayOf,
   userGatewayOf,
 } from '../../../proto/networks/host-gateway.ts';
 
@@ -86,6 +89,23 @@ export function checkHostGateway(network: string, options: GivenOptions, isInter
   const flag = isInternal ? '--internal' : '--opt host-gateway=false';
   const why = isInternal ? 'it is internal' : 'its hosts are not its gateway';
   throw unmetNeed(key, `network "${network}" ${refusal}: ${why}`, `Omit ${flag}, or --opt ${name}.`);
+}
+
+interface NamedNetwork {
+  readonly name: string;
+  readonly isConfigured?: boolean | undefined;
+}
+
+/** The advice that gives the gateway address to the hosts, or takes it from them. It starts with a verb. */
+export function ownerChoice({ name, isConfigured }: NamedNetwork, isForHosts: boolean): string {
+  return isConfigured === true
+    ? `set host-gateway=${isForHosts} for "${name}" in ${setting('networks')} on all hosts, and reload or restart overlayd`
+    : `run "overlayd networks update ${name} --opt host-gateway=${isForHosts}"`;
+}
+
+/** The fix for a container or machine that is refused the hosts' gateway address. */
+export function ownRouterFix(network: NamedNetwork): string {
+  return `Give it another address. To make it your own router instead, ${ownerChoice(network, false)}.`;
 }
 
 /** The error for a network that lacks what this option needs. */

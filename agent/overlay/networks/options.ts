@@ -20,10 +20,11 @@ export type GivenOptions = { [K in OptionKey]?: OptionValues[K] | undefined };
  */
 export type GuardMode = OptionValues['guard'];
 
-/** In an update, this word stands for a default that is undefined, or for a network without a policy mode. */
+/** In an update, this word stands for a default that is undefined, or for a choice that nobody has made. */
 export const DEFAULT_WORD = 'default';
 type UpdateValue<K extends OptionKey, V = OptionValues[K]> =
-  (V extends undefined ? typeof DEFAULT_WORD : V) | (K extends 'policy' ? typeof DEFAULT_WORD : never);
+  | (V extends undefined ? typeof DEFAULT_WORD : V)
+  | (K extends 'policy' | 'hostGateway' ? typeof DEFAULT_WORD : never);
 
 function objectOf<K extends OptionKey>(keys: readonly K[], valueOf: (key: K) => unknown): Record<K, unknown> {
   return Object.fromEntries(keys.map((key) => [key, valueOf(key)])) as Record<K, unknown>;
@@ -44,8 +45,10 @@ export const optionFields = objectOf(OPTION_KEYS, (key) => OPTION_ROWS[key].sche
 
 const updateFields = objectOf(TIMED_OPTIONS, (key) => {
   const choices = updateChoices(key);
-  const schema = choices.includes(DEFAULT_WORD) ? z.enum(choices) : OPTION_ROWS[key].schema;
-  return schema.optional();
+  const { schema, default: unset } = OPTION_ROWS[key];
+  if (!choices.includes(DEFAULT_WORD)) return schema.optional();
+
+  return (typeof unset === 'boolean' ? z.literal([true, false, DEFAULT_WORD]) : z.enum(choices)).optional();
 }) as { [K in TimedOption]: z.ZodOptional<z.ZodType<UpdateValue<K>>> };
 
 /**
@@ -119,7 +122,7 @@ export function hasPolicyMode(network: Labelled): boolean {
   return storedOptionOf(network, 'policy') !== undefined;
 }
 
-/** Like `optionOf`, but undefined for a default that is stored if a user names it, and that nobody has named. */
+/** Like `optionOf`, but undefined for a default that is stored if named, and that nobody has named. */
 export function storedOptionOf<K extends OptionKey>(network: Labelled, key: K): OptionValues[K] | undefined {
   const { storesDefault, label } = NETWORK_OPTIONS[key];
   return storesDefault && network.labels?.[label] === undefined ? undefined : optionOf(network, key);

@@ -8,7 +8,7 @@ import type { NetworkConfig } from './run-config.ts';
 export interface NetworkChanges {
   readonly added: readonly NetworkConfig[];
   readonly removed: readonly NetworkConfig[];
-  /** Networks whose gateway or ip-range has changed. */
+  /** Networks whose gateway, host-gateway or ip-range has changed. */
   readonly changed: readonly NetworkConfig[];
 }
 
@@ -37,7 +37,9 @@ export function networkChanges(
     const was = before.get(network.name);
     if (was === undefined) continue;
     fixed.push(...fixedKeys(was, network));
-    const isChanged = (['gateway', 'gateway6', 'ipRange'] as const).some((key) => was[key] !== network[key]);
+    const isChanged = (['gateway', 'gateway6', 'hostGateway', 'ipRange'] as const).some(
+      (key) => was[key] !== network[key],
+    );
     if (isChanged) changed.push(network);
   }
   if (fixed.length > 0) {

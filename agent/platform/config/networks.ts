@@ -24,6 +24,7 @@ export function resolveNetworks(
     name: network.name,
     vni: network.vni,
     ...addressing(network, messages),
+    ...(network['host-gateway'] !== undefined && { hostGateway: network['host-gateway'] }),
     ipRange: network['ip-range'],
     tap: network.tap ?? `tap${index}`,
     ...mtuFields(network, largestMtu),

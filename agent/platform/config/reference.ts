@@ -19,6 +19,7 @@ export const NETWORK: Readonly<Record<string, readonly [example: string, meaning
   ],
   subnets: ['[10.50.0.0/16, fd50::/64]', 'instead of subnet: one IPv4 and one IPv6 subnet'],
   gateways: ['[10.50.0.1, fd50::1]', 'instead of gateway: one address for each subnet'],
+  'host-gateway': ['true', 'who has the gateway address: true for the hosts, false for your own router'],
   'ip-range': ['10.50.1.0/24', 'addresses that Docker on this host allocates; different on each host'],
   tap: [
     'tap1',

@@ -17,6 +17,8 @@ export interface NetworkConfig {
   /** The IPv6 subnet of a dual-stack network. */
   readonly subnet6?: string | undefined;
   readonly gateway6?: string | undefined;
+  /** Whether the hosts own the gateway address, or the user's router; undefined if not chosen. */
+  readonly hostGateway?: boolean;
   /** Addresses that Docker on this host may allocate, inside `subnet`. */
   readonly ipRange: string | undefined;
   readonly tap: string;

@@ -2,7 +2,7 @@
  * Parses the comma-separated text of `--network` and `--static-peer` into the structure used in the file.
  *
  *   SPEC = name=NAME,vni=N[,subnet=CIDR]...[,gateway=IP]...[,ip-range=CIDR][,tap=IFNAME][,mtu=N]
- *          [,encrypted[=true|false]]
+ *          [,encrypted[=true|false]][,host-gateway[=true|false]]
  *   PEER = IP,network=NAME[,mac=MAC]...
  *
  * Only the grammar is checked here, the values by the schema. Throws SyntaxError with a user-readable
@@ -34,7 +34,7 @@ export function parseNetworkSpec(spec: string): SpecFields {
       continue;
     }
     if (key in fields) throw new SyntaxError(`"${key}" is given twice in "${spec}"`);
-    if (key === 'encrypted') {
+    if (key === 'encrypted' || key === 'host-gateway') {
       fields[key] = switchOf(value ?? true);
     } else if (value === undefined) {
       throw new SyntaxError(`"${key}" needs a value in "${spec}": ${key}=…`);

@@ -29,7 +29,7 @@ import {
   subnetsTag,
   toPeerTag,
 } from '../../tables/flow-cache/tags';
-import { ROUTER_MAC, gatewayHigh, gatewayLow, gatewayOf } from '../../tables/gateway';
+import { ROUTER_MAC } from '../../tables/gateway';
 import { networkIsEncrypted } from '../../tables/network';
 import { Action, OUTPUT_PEER, REWRITE_DESTINATION_MAC, hasNat, outgoingTuple } from '../action';
 import { hasWaitedLong, serviceOf } from '../nat/failover';
@@ -100,8 +100,6 @@ function addRouting(slot: u32, packet: Packet, action: Action, isToHost: bool): 
   if (isFromPeer(packet)) return;
   const network = packet.network;
   indexAdd(slot, addressTag(network, packet.tuple.destinationHigh, packet.tuple.destinationLow));
-  const gateway = gatewayOf(network, packet.isIpv6);
-  if (gateway) indexAdd(slot, addressTag(network, gatewayHigh(gateway), gatewayLow(gateway)));
   if (packet.reads & READ_EGRESS) {
     // A network has outbound access only while the host link exists.
     indexAdd(slot, portTag(HOST_PORT));

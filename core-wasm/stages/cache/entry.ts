@@ -1,13 +1,12 @@
 /** Builds the cache entry that repeats a decision, and publishes it with its dependencies. */
 import { ETHERNET_SIZE, ETHERNET_SOURCE } from '../../formats/ethernet';
 import { PROTOCOL_TCP, TCP_FIN, TCP_RST, TCP_SYN } from '../../formats/tcp';
-import { hash, hashMore, loadMac, storeMac } from '../../memory/bytes';
+import { hash, hashMore, storeMac } from '../../memory/bytes';
 import { nowSeconds } from '../../memory/config';
 import { count } from '../../memory/count';
 import { COUNTER_CACHE_FULL, COUNTER_CACHE_REFUSED } from '../../memory/counters';
 import { CACHE_PAIRS, CACHE_SLOTS, HOST_NETWORK, HOST_PORT } from '../../memory/layout';
 import {
-  RECORD_CHECKS_GATEWAY,
   RECORD_ENDING,
   RECORD_NEEDS_REPLIES,
   RECORD_REPLY,
@@ -36,12 +35,10 @@ import {
   SCOPE_REPLY,
 } from '../../tables/flow-cache/layout';
 import { holdPair, pairIsHeld, quotaAllows } from '../../tables/flow-cache/quota';
-import { GATEWAY_RESERVED, ROUTER_MAC, gatewayCovers, gatewayHas, gatewayOf } from '../../tables/gateway';
 import { kernelRowsAreOn } from '../../tables/kernel-rows/holds';
 import { networkVni } from '../../tables/network';
 import { peerKernelLimit } from '../../tables/peer';
 import { PORT_STRICT_MTU, portHas, portMtu } from '../../tables/port';
-import { isServiceAddress } from '../../tables/service';
 import {
   Action,
   OUTPUT_PEER,
@@ -229,14 +226,4 @@ function draftBookkeeping(packet: Packet, action: Action, pair: u32, scope: u32)
     record.senderConnection = action.senderConnection;
     record.receiverConnection = action.receiverConnection;
   }
-  if (isFromContainer && checksGateway(packet)) draftFlag(RECORD_CHECKS_GATEWAY);
-}
-
-/** True if routing a container's packet involves asking who holds the gateway address (route/route.ts). */
-function checksGateway(packet: Packet): bool {
-  const gateway = loadMac(packet.frame) == ROUTER_MAC ? gatewayOf(packet.network, packet.isIpv6) : 0;
-  if (!gateway || gatewayHas(gateway, GATEWAY_RESERVED)) return false;
-  const tuple = packet.tuple;
-  if (isServiceAddress(packet.network, tuple.destinationHigh, tuple.destinationLow)) return false;
-  return gatewayCovers(gateway, tuple.sourceHigh, tuple.sourceLow);
 }

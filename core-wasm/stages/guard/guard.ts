@@ -15,10 +15,18 @@ import {
   REASON_NONE,
   REASON_TRUNCATED,
 } from '../../memory/reason';
-import { gatewayOf, gatewayReserves } from '../../tables/gateway';
+import { EVENT_GATEWAY_CLAIMED, emit } from '../../rings/event';
+import {
+  ROUTER_MAC,
+  gatewayAddress,
+  gatewayIs,
+  gatewayMayReport,
+  gatewayOf,
+  gatewayReserves,
+} from '../../tables/gateway';
 import { isServiceAddress } from '../../tables/service';
 import { addressHigh, addressLow, findClaim } from '../parse/claim';
-import { Packet, isArpOrIcmpv6, isIcmpv6 } from '../parse/packet';
+import { Packet, isArpOrIcmpv6, isIcmpv6, sourceMac } from '../parse/packet';
 import { guardSource, reportViolation } from './source';
 
 /** Checks the MAC addresses of a frame from a port or a peer. */
@@ -38,8 +46,18 @@ export function guardContainer(packet: Packet): u32 {
     reportViolation(packet, reason);
     return reason;
   }
-  const isSpoofed = isArpOrIcmpv6(packet) && (claimsGateway(packet) || claimsVirtualIp(packet));
-  return isSpoofed ? REASON_GUARD_GATEWAY : REASON_NONE;
+  if (!isArpOrIcmpv6(packet)) return REASON_NONE;
+  reportGatewayClaim(packet);
+  return claimsGateway(packet) || claimsVirtualIp(packet) ? REASON_GUARD_GATEWAY : REASON_NONE;
+}
+
+/** Tells the main thread if an ARP or ICMPv6 frame from a port or a peer claims the gateway address. */
+export function reportGatewayClaim(packet: Packet): void {
+  const gateway = gatewayOf(packet.network, packet.etherType != TYPE_ARP);
+  const claim = gateway && sourceMac(packet) != ROUTER_MAC ? findClaim(packet) : 0;
+  if (!claim || !gatewayIs(gateway, addressHigh(packet, claim), addressLow(packet, claim))) return;
+  if (gatewayMayReport(gateway))
+    emit(EVENT_GATEWAY_CLAIMED, packet.network, 0, 0, 0, sourceMac(packet), gatewayAddress(gateway));
 }
 
 function guardArp(packet: Packet): u32 {

@@ -26,7 +26,6 @@ import { REASON_NONE, REASON_NOT_ROUTED, REASON_POLICY_SPOOFED } from '../../mem
 import { OWNER_LOCAL, OWNER_PEER } from '../../tables/address-set';
 import { portIsBalanced } from '../../tables/clients';
 import { egressOwner, leavesElsewhere } from '../../tables/egress';
-import { gatewayCheckHolder, gatewayHolder } from '../../tables/gateway-holder';
 import {
   FROM_PEER_MAC,
   GATEWAY_HAIRPIN,
@@ -49,13 +48,11 @@ import {
   Action,
   BEYOND_SCOPE,
   EXTRA_ICMP_ERROR,
-  EXTRA_PROBE,
   OUTPUT_PEER,
   PROHIBITED,
   REWRITE_TTL,
   TIME_EXCEEDED,
   hasNat,
-  setDestinationMac,
   setOutput,
   toHostLink,
 } from '../action';
@@ -63,9 +60,8 @@ import { posesAsContainer } from '../guard/source';
 import { translateDirect } from '../nat/direct';
 import { reverseNat } from '../nat/reverse-nat';
 import { isHostAddress, parseAddresses } from '../parse/tuple';
-import { Packet, READ_EGRESS, READ_TRACKING, ipHeader, isTagged, sourceMac } from '../parse/packet';
+import { Packet, READ_EGRESS, READ_TRACKING, ipHeader, isTagged } from '../parse/packet';
 import { answerEcho } from '../switch/answer';
-import { switchFrame } from '../switch/switch';
 import { recogniseHairpin } from './hairpin-client';
 import { HOP_FOUND, HOP_PENDING, forwardToNextHop, resolveNextHop } from './next-hop';
 import {
@@ -97,23 +93,11 @@ export function isRoutable(packet: Packet): bool {
  * address family, or 0.
  */
 export function routeFromContainer(packet: Packet, action: Action, gateway: usize): u32 {
-  const network = packet.network;
   const tuple = packet.tuple;
   packet.reads |= READ_TRACKING;
   if (!gateway || !isHostAddress(packet, tuple.destinationHigh, tuple.destinationLow))
     return REASON_NOT_ROUTED;
   const isFromSubnet = gatewayCovers(gateway, tuple.sourceHigh, tuple.sourceLow);
-  if (isFromSubnet && inline.always(gatewayCheckHolder(network, gateway))) {
-    action.extras |= EXTRA_PROBE;
-    action.gateway = gateway;
-    action.probeMac = sourceMac(packet);
-  }
-  const holder = gatewayHolder(network, gateway);
-  if (holder) {
-    // The sender still has the router's MAC in its cache, but a real router owns the gateway address.
-    setDestinationMac(action, holder);
-    return switchFrame(packet, action, holder);
-  }
   if (!isFromSubnet && !isSourceLinkLocal(packet)) return REASON_NOT_ROUTED;
   if (isForGateway(packet, gateway)) {
     if (answerEcho(packet, action) || findReturnPath(packet, action) == PATH_PEER) return REASON_NONE;
@@ -199,8 +183,7 @@ export function routeFromHost(packet: Packet, action: Action): u32 {
   const isHairpin =
     gatewayHas(gateway, GATEWAY_HAIRPIN) && recogniseHairpin(packet, action, network, gateway);
   if (!isHairpin && posesAsContainer(packet)) return REASON_POLICY_SPOOFED;
-  if (isForGateway(packet, gateway) && !gatewayHolder(network, gateway) && answerEcho(packet, action))
-    return REASON_NONE;
+  if (isForGateway(packet, gateway) && answerEcho(packet, action)) return REASON_NONE;
   if (isSourceLinkLocal(packet)) return dropWithError(action, gateway, BEYOND_SCOPE);
   const hop = resolveNextHop(packet, action, network, high, low);
   if (hop != HOP_FOUND) return dropUnresolved(action, gateway, hop);

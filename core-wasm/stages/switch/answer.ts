@@ -2,8 +2,7 @@
  * Decides which requests from local ports the core answers itself.
  *
  * ARP requests and neighbour solicitations for a virtual IP or the gateway get the router's MAC. Virtual IPs
- * are answered on networks without a gateway too. If the gateway address is not reserved and a machine has
- * it, that machine answers instead.
+ * are answered on networks without a gateway too.
  *
  * Requests for other addresses are answered from the neighbour table (ARP suppression), so that they are not
  * flooded. These requests are forwarded instead:
@@ -22,12 +21,11 @@ import { ETHERNET_SIZE, TYPE_ARP, isBroadcast } from '../../formats/ethernet';
 import { PROTOCOL_ICMP } from '../../formats/ipv4';
 import { IPV6_DESTINATION, IPV6_SIZE, IPV6_SOURCE, NEXT_ICMPV6 } from '../../formats/ipv6';
 import { isSolicitation, isUnspecified, linkLayerOption, ndpTarget, optionMatches } from '../../formats/ndp';
-import { loadMac } from '../../memory/bytes';
+import { isGroup, loadMac } from '../../memory/bytes';
 import { outHasRoom } from '../../rings/out';
 import { bindingHas, bindingOf } from '../../tables/binding';
 import { FDB_LOCAL, entryDestination, entryHas, fdbFind, fdbKey } from '../../tables/fdb';
 import { NO_MORE, floodNext } from '../../tables/flood';
-import { gatewayCheckHolder, gatewayIsOwn } from '../../tables/gateway-holder';
 import {
   GATEWAY_RESERVED,
   ROUTER_MAC,
@@ -96,8 +94,9 @@ function answerArp(packet: Packet, action: Action): bool {
   if (isRequest && isServiceAddress(network, MAPPED_HIGH, low)) return reply(action, REPLY_ROUTER);
   const gateway = gatewayOf(network, false);
   if (gateway && low == gatewayLow(gateway)) {
-    const isAsked = isRequest || (isArpProbe(arp) && gatewayHas(gateway, GATEWAY_RESERVED));
-    if (isAsked && mayAnswerForGateway(packet, gateway)) return reply(action, REPLY_ROUTER);
+    const isReserved = gatewayHas(gateway, GATEWAY_RESERVED);
+    const isAnswered = isReserved ? isRequest || isArpProbe(arp) : isRequest && !asksOtherMachine(packet);
+    if (isAnswered) return reply(action, REPLY_ROUTER);
   }
   return isRequest && isBroadcast(packet.frame) && answerFromTable(packet, action, MAPPED_HIGH, low);
 }
@@ -114,7 +113,7 @@ function answerSolicitation(packet: Packet, action: Action): bool {
   const isReserved = gateway != 0 && gatewayReserves(gateway, high, low);
   if (isUnspecified(ip + IPV6_SOURCE)) return isReserved && reply(action, REPLY_DEFEND);
   if (isReserved || isServiceAddress(packet.network, high, low)) return reply(action, REPLY_ROUTER);
-  if (gateway && gatewayIs(gateway, high, low) && mayAnswerForGateway(packet, gateway))
+  if (gateway && gatewayIs(gateway, high, low) && !asksOtherMachine(packet))
     return reply(action, REPLY_ROUTER);
   if (load<u8>(ip, IPV6_DESTINATION) != 0xff || !optionMatches(linkLayerOption(icmp, left), packet.frame))
     return false;
@@ -122,15 +121,11 @@ function answerSolicitation(packet: Packet, action: Action): bool {
 }
 
 /**
- * True if this host answers a request for the gateway address. Otherwise the request is forwarded, so that a
- * real router can answer.
+ * True if a request checks the MAC of another machine. While the gateway address is not reserved, such a
+ * request is forwarded, because the sender already uses a router of the user.
  */
-function mayAnswerForGateway(packet: Packet, gateway: usize): bool {
-  const network = packet.network;
-  // A request to the router's MAC reaches no other machine, so it does not count as an unanswered probe.
-  if (loadMac(packet.frame) != ROUTER_MAC && !gatewayIsOwn(network, gateway))
-    gatewayCheckHolder(network, gateway);
-  return gatewayIsOwn(network, gateway);
+function asksOtherMachine(packet: Packet): bool {
+  return !isGroup(packet.frame) && loadMac(packet.frame) != ROUTER_MAC;
 }
 
 function answerFromTable(packet: Packet, action: Action, high: u64, low: u64): bool {
@@ -193,7 +188,7 @@ function isUnusedAddress(packet: Packet, high: u64, low: u64): bool {
   // Only the interfaces of containers are bound. Other machines give up by themselves.
   if (!bindingOf(packet.port) || config(CONFIG_STARTING)) return false;
   const gateway = gatewayOf(network, !isMapped(high, low));
-  if (!gateway || !gatewayCovers(gateway, high, low) || !gatewayIsOwn(network, gateway)) return false;
+  if (!gateway || !gatewayCovers(gateway, high, low)) return false;
   return resolutionCountRequest(packet.port, high, low) == REQUESTS_MAX + 1 && !hasStaticPeer(network);
 }
 

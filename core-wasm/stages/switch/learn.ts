@@ -7,7 +7,7 @@
  * fill neither the table nor the event ring, and frames from known sources continue to pass.
  */
 import { isArpReply } from '../../formats/arp';
-import { ETHERNET_SIZE, TYPE_ARP, TYPE_IPV6 } from '../../formats/ethernet';
+import { ETHERNET_SIZE, TYPE_ARP } from '../../formats/ethernet';
 import { IPV6_SOURCE } from '../../formats/ipv6';
 import { isAdvertisement, isRouterAdvertisement } from '../../formats/ndp';
 import { takeToken } from '../../memory/bucket';
@@ -44,8 +44,7 @@ import {
   fdbMove,
   fdbUnshadow,
 } from '../../tables/fdb';
-import { gatewaySetHolder } from '../../tables/gateway-holder';
-import { GATEWAY_RESERVED, ROUTER_MAC, gatewayHas, gatewayIs, gatewayOf } from '../../tables/gateway';
+import { ROUTER_MAC } from '../../tables/gateway';
 import {
   NEIGHBOUR_LOCAL,
   neighbourFind,
@@ -195,15 +194,4 @@ export function learnRouter(packet: Packet): void {
   if (!isRouterAdvertisement(ip, packet.frame + packet.l4, packet.length - packet.l4)) return;
   const entry = neighbourFind(packet.network, load<u64>(ip, IPV6_SOURCE), load<u64>(ip, IPV6_SOURCE + 8));
   if (entry) neighbourSetRouter(entry);
-}
-
-/**
- * Remembers the sender of an ARP or neighbour discovery frame that claims a gateway address which is not
- * reserved for the hosts.
- */
-export function learnGatewayHolder(packet: Packet): void {
-  const gateway = gatewayOf(packet.network, packet.etherType == TYPE_IPV6);
-  const claim = gateway && !gatewayHas(gateway, GATEWAY_RESERVED) ? findClaim(packet) : 0;
-  if (!claim || !gatewayIs(gateway, addressHigh(packet, claim), addressLow(packet, claim))) return;
-  if (sourceMac(packet) != ROUTER_MAC) gatewaySetHolder(gateway, sourceMac(packet));
 }

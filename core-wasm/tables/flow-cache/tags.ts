@@ -48,10 +48,7 @@ export function macTag(key: u64): u32 {
   return tagOf(MAC, key);
 }
 
-/**
- * The meaning of an IP address in a network: its neighbour entry, its services, and the holder of a gateway
- * address.
- */
+/** The meaning of an IP address in a network: its neighbour entry and its services. */
 export function addressTag(network: u32, high: u64, low: u64): u32 {
   return tagOf(ADDRESS, hashMore(hashMore(hash(network), high), low));
 }

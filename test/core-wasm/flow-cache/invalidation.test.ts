@@ -17,7 +17,7 @@ import {
   remoteMac,
 } from '../../model/balanced.ts';
 import { ip, mac } from '../../model/bytes.ts';
-import { ACK, MAC_A, MAC_B, arp } from '../../model/frame.ts';
+import { ACK, MAC_A, MAC_B } from '../../model/frame.ts';
 import {
   CachedCore,
   ifindexOf,
@@ -28,7 +28,7 @@ import {
   udpFrame,
 } from '../../model/flow-cache.ts';
 import type { Origin } from '../../model/flow-cache.ts';
-import { HOST, NET, OTHER, PEER, REMOTE_MAC, ROUTER, bind, putGateway } from '../../model/router.ts';
+import { HOST, NET, OTHER, PEER, ROUTER, bind, putGateway } from '../../model/router.ts';
 
 const FLAGS = ['GATEWAY_EGRESS', 'GATEWAY_RESERVED', 'GATEWAY_ROUTED'];
 const OUTSIDE = { ...toNeighbour(4), to: ROUTER, destination: '192.0.2.80' };
@@ -187,15 +187,12 @@ void t.test('a peer with a new address must be probed again', async (sub) => {
   sub.same([c.send(0, frame), c.send(0, frame)], ['core', 'kernel']);
 });
 
-void t.test(
-  'a router that takes the gateway address invalidates the routed entries of its network',
-  async (sub) => {
-    const { c, lost } = filled(['GATEWAY_EGRESS', 'GATEWAY_ROUTED']);
-    sub.equal(lost(), '');
-    c.toCore('peer', arp({ from: REMOTE_MAC, senderIp: '10.42.0.1', targetIp: '10.42.0.1' }));
-    sub.equal(lost(), 'service routed outbound');
-  },
-);
+void t.test("routed entries end when the gateway goes to the user's router", async (sub) => {
+  const { c, lost } = filled(['GATEWAY_EGRESS', 'GATEWAY_ROUTED']);
+  sub.equal(lost(), '');
+  c.h.command('GATEWAY_DEL', { a: NET });
+  sub.match(lost(), 'routed outbound');
+});
 
 void t.test(
   'an encrypted network cannot keep sending to a new overlay subnet through the host link',

@@ -6,7 +6,7 @@ import { freezeLease, setLeaseEnded } from '../../../agent/datapath/dataplane/fl
 import { TO_TAP } from '../../../agent/datapath/fast-path/layout.ts';
 import { mac } from '../../model/bytes.ts';
 import { CachedCore, reversed, toNeighbour, toRemote, udpFrame } from '../../model/flow-cache.ts';
-import { NET, PEER, ROUTER } from '../../model/router.ts';
+import { NET, PEER } from '../../model/router.ts';
 
 void t.test('the counters are the same as if the core had forwarded every frame', async (sub) => {
   const [cached, plain] = [new CachedCore(), new CachedCore()];
@@ -64,24 +64,6 @@ void t.test('a MAC ages only after its last frame, and takes its entries with it
   h.pass(4000);
   sub.equal(h.destination(NET, mac(from)), undefined);
   sub.equal(c.entries, 0);
-});
-
-void t.test('the router keeps asking who has an unreserved gateway address', async (sub) => {
-  const c = new CachedCore(4, { flags: ['GATEWAY_EGRESS'] });
-  const { h } = c;
-  const frame = udpFrame({ ...toNeighbour(4), to: ROUTER, destination: '192.0.2.80' });
-  c.send(0, frame);
-  const request = h.datagrams().map(({ bytes }) => bytes);
-  sub.equal(request.length, 1);
-  h.reset();
-  sub.equal(c.send(0, frame), 'kernel');
-  sub.equal(h.core.exports.tick(h.nowMs + 1000), 1, 'the caller must flush');
-  sub.same(
-    h.datagrams().map(({ bytes }) => bytes),
-    request,
-  );
-  sub.equal(h.imbalance(), 0);
-  sub.equal(h.core.exports.tick(h.nowMs + 9000), 0, 'but not without traffic');
 });
 
 void t.test('an idle entry is not rewritten, and is removed after five minutes', async (sub) => {

@@ -5,7 +5,6 @@ import { BROADCAST, MAC_A, MAC_B, arp, icmp, ndp, pattern, udp, vnet } from '../
 import {
   FAMILIES,
   NET,
-  PEER,
   ROUTER,
   ROUTER_LINK_LOCAL,
   isSummed,
@@ -16,6 +15,7 @@ import {
 
 const GROUP = '33:33:ff:00:00:01';
 const ALL_NODES = '33:33:00:00:00:01';
+const REMOTE = '02:00:00:00:00:77';
 const SIX = 'fd42::1';
 const FOUR = '10.42.0.1';
 
@@ -103,31 +103,4 @@ void t.test('nobody sends from the MAC of gateways, or claims their addresses', 
   sub.equal(h.drops('guard-gateway'), claims.length);
   sub.same(h.outs(), []);
   sub.equal(h.messages().length, 0);
-});
-
-const REMOTE = '02:00:00:00:00:77';
-
-void t.test('a machine that has the address that the user chose is the gateway', async (sub) => {
-  for (const { version, own, gateway, outside } of FAMILIES) {
-    const h = router({ flags: ['GATEWAY_EGRESS'] });
-    h.fdb(NET, mac(REMOTE), PEER);
-    h.command('NEIGHBOUR_PUT', { a: NET, ip: ip(gateway), mac: mac(REMOTE) });
-    const question =
-      version === 4
-        ? arp({ to: BROADCAST, from: MAC_A, operation: 1, senderIp: own, targetIp: gateway })
-        : ndp({
-            to: GROUP,
-            source: own,
-            destination: 'ff02::1:ff00:1',
-            type: 135,
-            target: gateway,
-            option: MAC_A,
-          });
-    h.tap(0, vnet(), question);
-    sub.same(macsOf(only(sub, h).frame), [MAC_A, REMOTE]);
-    h.reset();
-    const packet = { version, to: ROUTER, source: own, destination: outside, payload: pattern(20) };
-    h.tap(0, vnet(), udp(packet).frame);
-    sub.same(h.messages()[0]?.bytes.subarray(8, 14), mac(REMOTE), 'who had asked us before is heard by it');
-  }
 });

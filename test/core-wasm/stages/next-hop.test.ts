@@ -9,7 +9,6 @@ import {
   FAMILIES,
   HOST,
   NET,
-  PEER,
   ROUTER,
   ROUTER_LINK_LOCAL,
   errorTo,
@@ -26,8 +25,8 @@ const LIMIT = 5;
 
 for (const family of FAMILIES) {
   const { version, gateway, nobody: silent, next: sink, host, unreachable } = family;
-  const bench = (flags?: readonly string[]): Harness => {
-    const h = router(flags ? { flags } : {});
+  const bench = (): Harness => {
+    const h = router();
     h.port(SHARED, NET);
     h.command('CONFIG', { a: h.constant('CONFIG_UNKNOWN_PPS'), b: LIMIT });
     h.pass(1000);
@@ -134,17 +133,6 @@ for (const family of FAMILIES) {
         delivered += h.outs().length;
       }
       sub.equal(delivered, 4 * LIMIT);
-    },
-  );
-
-  void t.test(
-    `IPv${version}: where a machine of the user is the gateway, nothing is asked in its name`,
-    async (sub) => {
-      const h = bench(['GATEWAY_EGRESS']);
-      h.fdb(NET, mac('02:00:00:00:00:77'), PEER);
-      h.command('NEIGHBOUR_PUT', { a: NET, ip: ip(gateway), mac: mac('02:00:00:00:00:77') });
-      send(h, silent);
-      sub.same(questions(h), []);
     },
   );
 }

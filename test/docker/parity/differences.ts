@@ -56,7 +56,7 @@ export const DIFFERENCES = {
   },
   gatewayAddress: {
     what: "A program on the host cannot bind to a network's [gateway address](routing.md#reaching-the-host).",
-    reason: 'All hosts share that address, and your own router may take it.',
+    reason: 'All hosts share that address.',
   },
   hostMulticast: {
     what: "The host does not receive its containers' multicasts and broadcasts.",

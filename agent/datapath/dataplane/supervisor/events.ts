@@ -17,7 +17,16 @@ import type { DataplaneEvent } from '../dataplane.ts';
 export type CoreEvent =
   | Extract<
       DataplaneEvent,
-      { type: 'mac-learned' | 'mac-expired' | 'ip-learned' | 'ip-confirmed' | 'refused' | 'command-failed' }
+      {
+        type:
+          | 'mac-learned'
+          | 'mac-expired'
+          | 'ip-learned'
+          | 'ip-confirmed'
+          | 'gateway-claimed'
+          | 'refused'
+          | 'command-failed';
+      }
     >
   | { readonly type: 'session-received'; readonly slot: number }
   | { readonly type: 'punted' }
@@ -101,6 +110,8 @@ export class EventRing {
         return { type: 'ip-learned', network, port, mac, ip: this.#ip(at), isSolicited: c !== 0 };
       case 'ip-confirmed':
         return { type: 'ip-confirmed', network, port, mac, ip: this.#ip(at) };
+      case 'gateway-claimed':
+        return { type: 'gateway-claimed', network, mac, ip: this.#ip(at) };
       case 'refused': {
         const ip = this.#ip(at);
         const claim = CLAIMS[view.getUint32(at + RECORD.d, true)] ?? 'none';

@@ -598,7 +598,7 @@ class Supervisor implements Dataplane, ThreadListener {
     if (event.type === 'punted') return; // `onEvents` drains the punt ring anyway.
     if (event.type === 'traffic') return this.#traffic.begin();
     // Ignore late events from a port that is being closed.
-    if (event.type !== 'command-failed' && !this.#ports.isIn(event.port, event.network)) return;
+    if ('port' in event && !this.#ports.isIn(event.port, event.network)) return;
     if (event.type === 'mac-learned' || event.type === 'mac-expired' || event.type === 'ip-learned')
       this.#learning.take(event);
     else this.events.emit(event);

@@ -116,11 +116,12 @@ function findingOf(
 }
 
 function optionFinding({ name, key, labels }: LostOption): Finding {
-  const { name: option, needs = 'room' } = NETWORK_OPTIONS[key];
+  const { name: option, needs = key === 'hostGateway' ? 'router' : 'room' } = NETWORK_OPTIONS[key];
   const former = optionText(key, optionOf({ labels }, key));
   const settings = {
     nat: 'the hosts as its gateway, NAT',
     gateway: 'the hosts as its gateway',
+    router: 'no option that needs the hosts as its gateway',
     room: 'fewer labels',
   };
 
@@ -143,7 +144,7 @@ function protectedSpec(network: NetworkDefinition, lost: readonly FixedProtectio
 
   // The request names these defaults, because the new network could otherwise inherit the options.
   const ruledOut = GATEWAY_OPTIONS.filter((key) => isSet(key, optionOf(network, key)));
-  const options = { ...optionsOf({}, ruledOut), hostGateway: !lost.includes('no-host-gateway') };
+  const options = optionsOf({}, ruledOut);
 
   return withoutComparedDefaults({
     ...kept,

@@ -115,7 +115,7 @@ function readOption([name, value]: Opt): NetworkUpdate {
     const hasOnlyWord = NETWORK_OPTIONS[key].default === undefined;
 
     // Only an update has the word for the default, so the common parser would refuse it.
-    if (choices.includes(DEFAULT_WORD) && choices.includes(word)) return { [key]: word };
+    if ((hasOnlyWord || word === DEFAULT_WORD) && choices.includes(word)) return { [key]: word };
     if (!hasOnlyWord) return { [key]: parseOption(key, value) };
   }
 

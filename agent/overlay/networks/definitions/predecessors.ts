@@ -1,5 +1,5 @@
 /** Finds the protections and options that a network inherits from the removed networks of its name. */
-import { expectedProtections } from '../../../../proto/networks/fixed-protections.ts';
+import { expectedProtections, withListedOptions } from '../../../../proto/networks/fixed-protections.ts';
 import {
   distinctLabels,
   lastOptionLabels,
@@ -59,7 +59,7 @@ export class Predecessors {
     const lost = protections?.lostLabelsOf(name) ?? [];
 
     return {
-      last: [...last, ...restored, ...lost],
+      last: [...last, ...restored, ...lost].map(withListedOptions),
       all: [...distinctLabels(removals), ...lost],
     };
   }

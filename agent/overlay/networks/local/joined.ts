@@ -51,6 +51,8 @@ export interface JoinedNetwork {
   readonly mtu: number;
   readonly subnet: string | undefined;
   readonly gateway: string | undefined;
+  /** The key `host-gateway` of a configured network. */
+  readonly hostGateway?: boolean | undefined;
   readonly ipRange: string | undefined;
   readonly encrypted: boolean;
   readonly guard?: GuardMode;
@@ -214,9 +216,9 @@ export class JoinedNetworks {
   }
 
   /** Applies changed values of the configuration. */
-  change(index: number, { gateway, ipRange }: Pick<NetworkConfig, 'gateway' | 'ipRange'>): void {
+  change(index: number, { gateway, hostGateway, ipRange }: NetworkConfig): void {
     const joined = this.#joined.get(index);
-    if (joined !== undefined) Object.assign(joined, { gateway, ipRange });
+    if (joined !== undefined) Object.assign(joined, { gateway, hostGateway, ipRange });
   }
 
   /** Applies the encryption and the MTU of a configured network. */

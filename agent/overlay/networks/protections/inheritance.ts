@@ -15,7 +15,7 @@ import type { InheritedOption } from '../../../../proto/networks/options.ts';
 import { losesOption } from '../../../../proto/networks/protections.ts';
 import { labelsFit } from '../../../../proto/state/values/network.ts';
 import { OverlaydError } from '../../../platform/base/errors.ts';
-import { unmetNeed } from '../host-gateway.ts';
+import { unmetNeed, unownedGatewayOf } from '../host-gateway.ts';
 import type { NetworkSpec } from '../interface.ts';
 import {
   NETWORK_OPTIONS,
@@ -25,6 +25,7 @@ import {
   optionLabels,
   optionOf,
   optionText,
+  storedOptionOf,
 } from '../options.ts';
 import type { GivenOptions, Labels } from '../options.ts';
 
@@ -73,10 +74,12 @@ export function inherit(
   // The guard=off of a runtime's copy is older than the inherited mode, and gives way.
   if (isUnguarded) options.guard = undefined;
 
-  for (const key of unnamed) checkNeeds(request, key, options);
+  if (options.hostGateway === true) options.hostGateway = isForHosts(request, { last, all }) || undefined;
 
   const replaced = INHERITED_OPTIONS.map((key) => NETWORK_OPTIONS[key].label);
   const labels = { ...withoutLabels(given, replaced), ...optionLabels(options) };
+  for (const key of unnamed) checkNeeds({ ...request, labels }, key, options);
+
   if (!labelsFit(labels)) {
     throw new OverlaydError(
       'OVL_NETWORK_INVALID',
@@ -86,6 +89,18 @@ export function inherit(
   }
 
   return { request: { ...request, labels: withInheritedTimes(labels, unnamed, all) }, changes };
+}
+
+/**
+ * Whether a new network needs `host-gateway=true`. The hosts own a named gateway address, unless a
+ * predecessor had no chosen owner, because a router of the user may then still expect the address.
+ */
+function isForHosts(request: NetworkSpec, { last, all }: Record<'last' | 'all', readonly Labels[]>): boolean {
+  if (storedOptionOf(request, 'hostGateway') === true) return true;
+  if (unownedGatewayOf(request) === undefined) return false;
+
+  if (all.length === 0) return request.isRestored !== true;
+  return last.some((labels) => storedOptionOf({ labels }, 'hostGateway') === true);
 }
 
 /** Throws OverlaydError if the request rules out this inherited option. */

@@ -20,6 +20,7 @@ import {
 } from '../../../../proto/prefix.ts';
 import { canonicalIp, ipFamily } from '../../../platform/config/address.ts';
 import { OverlaydError } from '../../../platform/base/errors.ts';
+import { GATEWAY_HINT } from '../../../overlay/ipam/refusals.ts';
 import type { NetworkDefinition } from '../../../overlay/networks/interface.ts';
 import { AskingContainers } from './askers.ts';
 import type { AddressRecord, PoolRecord } from './driver-store.ts';
@@ -218,7 +219,7 @@ export class IpamDriver {
       throw refused(
         'OVL_ADDRESS_TAKEN',
         `${asked} is a ${held.use === 'gateway' ? 'gateway' : 'reserved'} address of this network`,
-        'Choose another address.',
+        held.use === 'gateway' ? GATEWAY_HINT : 'Choose another address.',
       );
     }
     const subnet = subnetOf(network, pool.family) ?? pool.cidr;

@@ -20,11 +20,12 @@ import {
   optionLabels,
   optionOf,
   optionText,
+  storedOptionOf,
 } from '../../../overlay/networks/options.ts';
 import type { DriverDeps } from './deps.ts';
 import type { NetworkRecord } from './driver-store.ts';
 
-export function hasOwnGateway({ plan4, plan6 }: NetworkRecord): boolean {
+export function hasOwnGateway({ plan4, plan6 }: Pick<NetworkRecord, 'plan4' | 'plan6'>): boolean {
   return [plan4, plan6].some((plan) => plan?.isGatewayGiven === true);
 }
 
@@ -56,8 +57,10 @@ export function refuseDifferences(
     const asked = options[key];
     const has = optionOf(there, key);
     if (asked === undefined || asked === has) continue;
-    // `host-gateway=false` needs no agreement, because it can also apply to this host alone.
-    if (key === 'hostGateway' && asked === false) continue;
+    // `host-gateway=false` needs no agreement, because it can also apply to this host alone. But a router
+    // cannot take an address that the hosts own.
+    const isForRouter = hasOwnGateway(record) && storedOptionOf(there, 'hostGateway') === true;
+    if (key === 'hostGateway' && asked === false && !isForRouter) continue;
 
     differences.push(
       has === NETWORK_OPTIONS[key].default

@@ -336,13 +336,15 @@ export class Resolver {
     const { overlay, options, internal } = record;
     const given = overlay ?? options;
     // A missing label names no value, so it is not compared with an existing network.
-    const { hostGateway, routed = isRoutedByLabel(record) || undefined } = given;
+    const { routed = isRoutedByLabel(record) || undefined } = given;
+    // In the copy, `true` is also the value of a network whose owner nobody has chosen.
+    const hostGateway = overlay?.hostGateway === true ? undefined : given.hostGateway;
     const policy = overlay?.policy === 'off' && !overlay.hasPolicyMode ? undefined : given.policy;
     const labels = {
       [DOCKER_LABEL]: 'true',
       ...(options.encrypted === false && overlay?.encrypted !== true && { [ENCRYPTED_LABEL]: 'false' }),
       ...(hostGateway !== false && idleLabels(overlay?.idleGateway ?? plannedIdle(record))),
-      ...(overlay === undefined ? requestLabels : optionLabels)({ ...given, routed, policy }),
+      ...(overlay === undefined ? requestLabels : optionLabels)({ ...given, routed, policy, hostGateway }),
     };
     // It existed before, so it is created with the same settings.
     if (overlay !== undefined) return { ...settingsOf(overlay), labels, isRestored: true };

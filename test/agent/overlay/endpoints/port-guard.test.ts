@@ -4,6 +4,7 @@ import tap from 'tap';
 import type { Test } from 'tap';
 import type { RefusedFrame } from '../../../../agent/datapath/dataplane/dataplane.ts';
 import { PortGuard } from '../../../../agent/overlay/endpoints/port-guard.ts';
+import { EgressTable } from '../../../../agent/overlay/networks/local/egress.ts';
 import { optionLabels } from '../../../../agent/overlay/networks/options.ts';
 import type { GuardMode } from '../../../../agent/overlay/networks/options.ts';
 import { recordingLog } from '../../recording-log.ts';
@@ -49,7 +50,7 @@ async function scene(t: Test, directory: string, mode?: GuardMode, isNetAdmin = 
   const asked: string[] = [];
   const guard = new PortGuard({
     ...host,
-    networks: { local: networks, joined: host.joined },
+    networks: { local: networks, joined: host.joined, egress: new EgressTable() },
     isNetAdmin: async ({ id }) => {
       asked.push(id);
       return isNetAdmin;
@@ -80,6 +81,18 @@ async function scene(t: Test, directory: string, mode?: GuardMode, isNetAdmin = 
     ips: () => dataplane.bindings.get(WEB_PORT)?.ips,
   };
 }
+
+void tap.test("the hosts' gateway address is refused, and the fix gives it to the container", async (t) => {
+  const host = await scene(t, t.testdir({}));
+  await host.refuse({ ip: '10.55.0.1' });
+  t.same(host.ips(), ['10.55.0.2']);
+  t.match(host.guard.findings(), [{ cure: '"overlayd networks update blue --opt host-gateway=false"' }]);
+
+  host.definitions.updates.apply('blue', { hostGateway: false });
+  await host.refuse({ ip: '10.55.0.1' });
+  t.same(host.ips(), ['10.55.0.2', '10.55.0.1']);
+  t.same(host.guard.findings(), []);
+});
 
 void tap.test('a free address is taken, announced, and kept over a restart', async (t) => {
   const directory = t.testdir({});

@@ -11,5 +11,7 @@ void t.test('a namesake without host-gateway=false is refused', async (test) => 
   test.doesNotThrow(check, 'an update may have changed the guard');
   definitions.removal.remove('blue', false);
   definitions.creation.create({ name: 'blue' });
+  test.doesNotThrow(check, 'a recreated network inherits the option');
+  definitions.updates.apply('blue', { hostGateway: true });
   test.throws(check, { message: /"blue" is protected by host-gateway=false, but/ });
 });

@@ -1,6 +1,7 @@
 /** `networks update`: the rules, the stored result, and the effect on running containers. */
 import t from 'tap';
 import { PortGuard } from '../../../../../agent/overlay/endpoints/port-guard.ts';
+import { EgressTable } from '../../../../../agent/overlay/networks/local/egress.ts';
 import { definitionOfRecord } from '../../../../../agent/overlay/networks/definitions/definition-of.ts';
 import { isGatewayReserved } from '../../../../../agent/overlay/networks/host-gateway.ts';
 import { guardOf, optionOf } from '../../../../../agent/overlay/networks/options.ts';
@@ -64,6 +65,7 @@ void t.test('an impossible update is refused and changes nothing', async (test) 
   const { definitions } = await localHost(test, directoryOf(test));
   definitions.creation.create({ name: 'inner', internal: true });
   definitions.creation.create({ name: 'own', subnet: '10.9.0.0/24', gateway: '10.9.0.7' });
+  definitions.updates.apply('own', { hostGateway: 'default' });
   const labels = Object.fromEntries(Array.from({ length: 15 }, (_, index) => [`k${index}`, 'v']));
   definitions.creation.create({ name: 'full', labels: { ...labels, 'overlayd.idle-gateway': 'true' } });
   definitions.creation.create({ name: 'none', labels: { 'overlayd.host-gateway': 'false' } });
@@ -91,7 +93,7 @@ void t.test('the guard follows on the ports of running containers', async (test)
   const { log } = recordingLog();
   const guard = new PortGuard({
     ...host,
-    networks: { local: networks, joined },
+    networks: { local: networks, joined, egress: new EgressTable() },
     log,
     isNetAdmin: async () => false,
   });

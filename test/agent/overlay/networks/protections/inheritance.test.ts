@@ -121,7 +121,7 @@ void t.test("Podman's network keeps the mode, unless its options or labels name 
 
 void t.test('a lost fixed protection is reported until it is restored or confirmed', async (test) => {
   const first = await start(test);
-  const fixed = { encrypted: true, internal: true, labels: { 'overlayd.host-gateway': 'false' } };
+  const fixed = { encrypted: true, internal: true };
   first.create(fixed);
   first.definitions.removal.remove('shop', false);
   first.definitions.creation.create({ name: 'other' });
@@ -129,9 +129,7 @@ void t.test('a lost fixed protection is reported until it is restored or confirm
   const successor = first.definitions.creation.create({ name: 'shop', encrypted: false });
   test.match(successor, { internal: false }, 'the setting is not inherited');
   test.strictSame(successor.labels, {});
-  const all = ['is not encrypted', 'is not internal', 'lets the hosts be its gateway'].map(
-    (what) => `network "shop" ${what}`,
-  );
+  const all = ['is not encrypted', 'is not internal'].map((what) => `network "shop" ${what}`);
   test.strictSame(first.lost(), all);
   const logged = (): number => first.lines.filter((line) => /--confirm/.test(JSON.stringify(line))).length;
   await until('the losses are logged', 30_000, () => logged() === all.length);
