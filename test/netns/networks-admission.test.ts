@@ -115,7 +115,7 @@ netnsTest("a newcomer's state gives way to the cluster's", ['iptables'], async (
       readFileSync(join(stateOf(hb), 'networks.json'), 'utf8'),
       new RegExp(`"setAside".*${forgotten.id}`),
     );
-    addresses.push(await attach(b, 'blue'), await attach(b, 'overlay'), await attach(b, 'green', 'web'));
+    addresses.push(await attach(b, 'blue'), await attach(b, 'overlay'), await attach(b, 'green', 'api'));
     sub.equal(new Set(addresses.map((each) => each.addresses[0]?.cidr)).size, addresses.length);
     sub.strictSame((await apiOf(a).ask(ipamApi.ranges, { parameters: { name: 'overlay' } })).collisions, []);
     sub.notMatch(a.log(), 'created the same address pool');
