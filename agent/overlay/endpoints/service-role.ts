@@ -68,11 +68,6 @@ export function roleOf(
   };
 }
 
-/** Whether a container may share its container name with others that declare the same. */
-export function declaresReplicas(role: Workload['role']): boolean {
-  return role?.isLabelled === true || role?.isRoundRobin === true;
-}
-
 /** The part of a role that follows from the value of the label `overlayd.prefer`, or of such an option. */
 export function preferenceOf(prefer: string | undefined): Pick<ServiceRole, 'prefersSameHost'> {
   return prefer === SAME_HOST ? { prefersSameHost: true } : {};

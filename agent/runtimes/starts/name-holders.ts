@@ -10,7 +10,7 @@
  */
 import { setTimeout as pause } from 'node:timers/promises';
 import { z } from 'zod';
-import { ENDPOINT_NAME_MAX_BYTES } from '../../../proto/state/values/endpoint.ts';
+import { declaresReplicas, identify, nameKey } from '../../../proto/services/containers.ts';
 import { NAME_HOLDER } from '../../../proto/state/wire/rpc.ts';
 import type { SwimNode } from '../../../proto/swim/interface.ts';
 import { decodeMeta } from '../../../proto/swim/meta.ts';
@@ -24,7 +24,6 @@ import { SMALL_REQUESTS_AT_ONCE, askHosts } from '../../cluster/gossip/ask-hosts
 import type { Gossip } from '../../cluster/gossip/gossip.ts';
 import { PeerRpc } from '../../cluster/gossip/peer-rpc.ts';
 import type { Endpoint, EndpointSource } from '../../overlay/endpoints/endpoint.ts';
-import { declaresReplicas } from '../../overlay/endpoints/service-role.ts';
 import type { NetworkDefinition, Networks } from '../../overlay/networks/interface.ts';
 import type { OwnRole } from '../../overlay/networks/own-role.ts';
 
@@ -210,13 +209,11 @@ export class NameHolders {
     return data?.holder === undefined || isSameName(data.holder.name, request.name) ? data : {};
   }
 
-  /** The holders according to the records, by host. A record has a long name in full only as an alias. */
+  /** The holders according to the records, by host. */
   #recorded({ network, name, isReplica }: NameClaim): Map<string, Holder> {
     const sharing = this.#options.view.named(network.vni, name.toLowerCase());
-    const isLong = Buffer.byteLength(name) > ENDPOINT_NAME_MAX_BYTES;
     const holders = sharing.filter(
-      (each) =>
-        !each.held && (isLong || isSameName(each.name, name)) && !(isReplica && declaresReplicas(each.role)),
+      (each) => !each.held && identify(each).key === nameKey(name) && !(isReplica && declaresReplicas(each)),
     );
     return new Map(holders.map(({ owner }) => [owner, { name, state: 'running' }]));
   }
@@ -252,7 +249,7 @@ export class NameHolders {
       const claim = this.#claims.get(id);
       const ownName = workload?.name ?? claim?.name;
       if (endpoint.network !== network || ownName === undefined || !isSameName(ownName, name)) continue;
-      if (isReplica && (claim?.isReplica === true || declaresReplicas(workload?.role))) continue;
+      if (isReplica && (claim?.isReplica === true || declaresReplicas(workload ?? {}))) continue;
 
       const runtime = runtimeOf(endpoint);
       const isAttached = link === 'shared' || netns !== '';
@@ -267,8 +264,6 @@ export class NameHolders {
   }
 }
 
-/** DNS ignores case. Compose puts a container's ID before its name while it replaces the container. */
 function isSameName(a: string, b: string): boolean {
-  const keyOf = (name: string): string => name.toLowerCase().replace(/^[0-9a-f]{12}_/, '');
-  return keyOf(a) === keyOf(b);
+  return nameKey(a) === nameKey(b);
 }

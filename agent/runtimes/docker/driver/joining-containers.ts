@@ -6,10 +6,11 @@
  * overlayd may not use its API, the container is unknown and may be an older one, so it starts unchecked.
  */
 import { hasRules } from '../../../../proto/policy/declared.ts';
+import { declaresReplicas } from '../../../../proto/services/containers.ts';
 import type { OverlaydError } from '../../../platform/base/errors.ts';
 import type { Endpoint } from '../../../overlay/endpoints/endpoint.ts';
 import { CONTAINER_LABELS } from '../../../overlay/endpoints/label-keys.ts';
-import { declaresReplicas, roleOf } from '../../../overlay/endpoints/service-role.ts';
+import { roleOf } from '../../../overlay/endpoints/service-role.ts';
 import type { NetworkDefinition } from '../../../overlay/networks/interface.ts';
 import { nameOf } from '../../engine-api/label-report.ts';
 import type { LabelledContainer } from '../../engine-api/schemas.ts';
@@ -71,7 +72,7 @@ export class JoiningContainers {
       name,
       container: container.Id,
       createdMs: typeof container.Created === 'number' ? container.Created * 1000 : undefined,
-      isReplica: declaresReplicas(roleOf(labels.labels, RUNNING)),
+      isReplica: declaresReplicas({ role: roleOf(labels.labels, RUNNING) }),
       isOrchestrated: NOMAD_LABEL in container.Labels,
       service: policy.names.compose,
       ruledNetworks: hasRules(policy) || policy.pending ? [network, ...this.#networksOf(container)] : [],
