@@ -3,6 +3,7 @@ import { appendFileSync, readFileSync, writeFileSync } from 'node:fs';
 import tap from 'tap';
 import type { Test } from 'tap';
 import { until } from '../../../../../agent/demo/process.ts';
+import { hasPolicyMode } from '../../../../../agent/overlay/networks/options.ts';
 import { PluginScene } from './plugin.ts';
 
 const LATER_MS = 120_000;
@@ -145,6 +146,18 @@ void tap.test('a network that another host took away is made again as it was', a
   const container = await scene.startContainer(blue);
   t.equal(container.address, '10.55.0.2');
   t.match(scene.networks.find('blue'), { vni, subnet: '10.55.0.0/24' });
+});
+
+void tap.test('such a network has the mode off again only if a user had set it', async (t) => {
+  const { scene, blue } = await withBlue(t);
+  const red = await scene.createNetwork('red', { subnet: '10.56.0.0/24', options: { policy: 'off' } });
+  await until('red is there', 2000, () => scene.networks.find('red') !== undefined);
+
+  for (const [name, network] of Object.entries({ blue, red })) {
+    await scene.networks.remove(name, { force: false });
+    await scene.startContainer(network);
+    t.equal(hasPolicyMode(scene.networks.find(name)!), name === 'red', name);
+  }
 });
 
 void tap.test('what an operator removed by force stays removed, while its containers run', async (t) => {
