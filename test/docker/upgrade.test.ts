@@ -125,7 +125,7 @@ async function upgradeOneHost(t: Test): Promise<void> {
   await Promise.all(Object.values(streams).map((stream) => stream.close()));
   await t.test('they all work after the upgrade', allWork);
   await reachesOnly(t, web, 'twin', 'original');
-  await old.docker('rm', '-f', 'twin');
+  await old.docker('rm', '-f', 'twin', 'own', 'foreign');
   const later = await old.run('later', 'blue');
   t.notOk([web.ipv4, db.ipv4].includes(later.ipv4), 'a new container gets an unused address');
   await t.resolves(old.docker('start', 'ruled'), 'an older container starts despite its name and its rules');

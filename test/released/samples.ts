@@ -23,7 +23,17 @@ export const PREVIOUS = 'b778975' satisfies Release;
 export const REMOVED = {
   settings: ['range-lease', 'wire-version'],
   flags: ['overlayd run --range-lease', 'overlayd run --wire-version'],
-  fields: [' components schemas Adoption properties hosts items properties state enum[] = outdated'],
+  fields: [
+    ' components schemas Adoption properties hosts items properties state enum[] = outdated',
+    ...[
+      'type = object',
+      ...['detail', 'fix'].flatMap((field) => [
+        `properties ${field} type = string`,
+        `properties ${field} maxLength = 255`,
+        `required[] = ${field}`,
+      ]),
+    ].map((statement) => ` components schemas Explanation properties warning ${statement}`),
+  ],
   dropReasons: ['policy-old-host'],
 };
 

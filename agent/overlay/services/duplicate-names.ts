@@ -53,7 +53,7 @@ function findingOf(network: string, { kept, isKeptRunning, rivals }: NameConflic
     return {
       ...finding,
       what: `this host's clients on network "${network}" wait for ${own}, which is not running, and do not reach another container of that name: ${listed(others.sort())}`,
-      cure: `To give its name to the other container, save its data, and remove it on ${kept.host} ${removal}. To keep it, remove the other container in the same way, and start it again.`,
+      cure: `To give its name to the other container, save its data, and remove it on ${kept.host} ${removal}. To keep it, remove the other container in the same way, and start it again. If ${kept.host} is down, the other container gets the name after a minute.`,
     };
   }
 
