@@ -24,6 +24,8 @@ export const EVERYTHING = ['0.0.0.0/0', '::/0'];
  * programs. They belong to `outside`, and to no other class. Neither is in a range of virtual IPs.
  */
 export const STAND_INS = { 4: '169.254.77.4', 6: 'fd8e:6f76:6c65::4' } as const;
+/** The kernel never chooses the proxy's IPv4 addresses on the host link as a source. */
+const LINK_SUBNET = '169.254.77.0/24';
 const NO_LANS: readonly string[] = [];
 
 const member = (prefix: string): SetMember => ({ prefix });
@@ -65,7 +67,7 @@ export function thisHostMembers(
   networks: readonly PolicyNetwork[],
 ): SetMember[] {
   const subnets = networks.flatMap((network) => network.subnets);
-  const others = own.filter((ip) => !linkAddresses.includes(ip) && !isInAny(subnets, ip));
+  const others = own.filter((ip) => !linkAddresses.includes(ip) && !isInAny([...subnets, LINK_SUBNET], ip));
   const isOnlySource = (link: string): boolean =>
     !others.some((ip) => ip.includes(':') === link.includes(':'));
   return [...others, ...linkAddresses.filter(isOnlySource)].map(member);

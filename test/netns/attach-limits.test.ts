@@ -159,11 +159,11 @@ netnsTest('an attach and a detach touch only their own firewall rules', PROGRAMS
   t.equal(await resolve(plain, GATEWAY, 'p7001'), ipOf(first));
   t.match(
     (await callsOf(() => publish(7_004))).join('\n'),
-    /^-A OVERLAYD-PORTS .* 7004 .*\n-A OVERLAYD-OWN .* 7004 .*\n-A OVERLAYD-WAIT .* 7004 .*$/,
+    /^-A OVERLAYD-PORTS .* 7004 .*\n-A OVERLAYD-OWN .* 7004 .*\n-A OVERLAYD-SOURCE .*\n-A OVERLAYD-WAIT .* 7004 .*$/,
   );
   t.match(
     (await callsOf(() => client.detach(second))).join('\n'),
-    /^-D OVERLAYD-PORTS .* 7002 .*\n-D OVERLAYD-OWN .* 7002 .*\n-D OVERLAYD-WAIT .* 7002 .*$/,
+    /^-D OVERLAYD-PORTS .* 7002 .*\n-D OVERLAYD-OWN .* 7002 .*\n-D OVERLAYD-SOURCE .*\n-D OVERLAYD-WAIT .* 7002 .*$/,
   );
   const rates = await shell(host, 'nft list set ip overlayd-dns rates');
   t.equal(

@@ -175,4 +175,8 @@ void t.test('the host link counts as this host only for a family without another
   const link = ['169.254.77.2', 'fd8e:6f76:6c64::2'];
   const members = thisHostMembers(['192.168.1.5', '10.12.0.1', ...link], link, OTHERS);
   test.strictSame(members, [{ prefix: '192.168.1.5' }, { prefix: link[1] }]);
+  test.strictSame(thisHostMembers(['fd77::1', '169.254.77.3'], link, OTHERS), [
+    { prefix: 'fd77::1' },
+    { prefix: link[0] },
+  ]);
 });
