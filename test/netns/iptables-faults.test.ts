@@ -152,7 +152,7 @@ netnsTest('tables that iptables-save cannot print', PROGRAMS, async (t) => {
     const jumps = (await scene.nat()).match(/jump \S+/g)?.sort();
     t.same(
       jumps,
-      ['BACK', 'GATEWAY', 'OWN', 'PORTS', 'POST'].map((name) => `jump OVERLAYD-${name}`),
+      ['BACK', 'GATEWAY', 'OWN', 'PORTS', 'POST', 'SOURCE'].map((name) => `jump OVERLAYD-${name}`),
       'each jump exists once',
     );
     t.match(
