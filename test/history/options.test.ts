@@ -134,7 +134,7 @@ void t.test('create compares each default that the user has named', async (test)
       test.match(await onA(`create plain-${name} ${request}`), { status: 0 }, `${request} fits the default`);
       test.strictSame(
         JSON.parse((await onA(`inspect plain-${name} -o json`)).stdout).labels,
-        storesDefault ? { [label]: unset } : {},
+        storesDefault ? { [label]: `${unset}` } : {},
       );
     }
 

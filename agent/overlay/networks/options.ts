@@ -173,8 +173,8 @@ function labelsOf(options: GivenOptions, keys: readonly OptionKey[]): Labels {
 
 /** The option as a user writes it after `--opt`, for example `mesh` or `guard=off`. */
 export function optionText(key: OptionKey, value: OptionValues[OptionKey]): string {
-  const { name } = NETWORK_OPTIONS[key];
-  return value === true ? name : `${name}=${value}`;
+  const { name, storesDefault } = NETWORK_OPTIONS[key];
+  return value === true && !storesDefault ? name : `${name}=${value}`;
 }
 
 /** The options of a network that are stored, as `optionText` writes them. */
