@@ -83,7 +83,7 @@ netnsTest('network policy', ['sysctl', 'iptables'], async (t) => {
 
   await t.test('a network has stored rules, and no mode', async (t) => {
     writeFileSync(FILE, 'services:\n  plain-db:\n    labels:\n      overlayd.allow: plain-app:80\n');
-    await a.type(`overlayd networks create plain --policy off && overlayd policy apply plain ${FILE}`);
+    await a.type(`overlayd networks create plain --policy labels && overlayd policy apply plain ${FILE}`);
     const { reaches } = await pair('plain');
     await runDrill(t, {
       ...hosts,
@@ -93,6 +93,7 @@ netnsTest('network policy', ['sysctl', 'iptables'], async (t) => {
       works: async () => (await reaches(80)) && !(await reaches(81)),
       follow: (fix) => fix.type(/--policy labels/),
     });
+    await a.type('overlayd policy rm plain');
   });
 
   await t.test('stored rules', async (t) => {
