@@ -306,7 +306,10 @@ void t.test('an idle connection is known for two hours, and never ends in silenc
   h.pass(8_000_000, 5000);
   // The first backend had its turn, and the hash need not choose it again.
   const next = askedOf(h, { flags: ACK });
-  sub.ok(REMOTES[4].includes(next), 'after it is forgotten, the segment reaches a backend');
+  sub.ok(
+    REMOTES[4].some((each) => each === next),
+    'after it is forgotten, the segment reaches a backend',
+  );
   sub.equal(answered(h, next, { flags: RST }), RST, 'whose reset the client hears');
 });
 
