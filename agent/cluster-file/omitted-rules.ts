@@ -3,7 +3,9 @@
  * without `--prune`. Any other list may be all that restricts a container, and so is a protection.
  */
 import { isEnforcing } from '../../proto/policy/compile.ts';
+import { filtersByDnsRules, filtersNames } from '../../proto/policy/dns-rules.ts';
 import type { Direction } from '../../proto/policy/rows.ts';
+import type { Rule } from '../../proto/policy/rules.ts';
 import { LIST_OF, StoredRules } from '../../proto/policy/stored-rules.ts';
 import { DIRECTIONS } from '../inspect/flows/drafts.ts';
 import { entryJson, summedEntries } from '../inspect/flows/entries.ts';
@@ -29,7 +31,25 @@ export function onlyAllowing(wanted: Policy, omitted: readonly StoredEntry[]): S
     entry[LIST_OF[direction]] !== undefined ||
     listsOfGroups(ofBoth, entry.groups ?? [], direction).length > 0;
 
-  return omitted.filter((entry) =>
+  const candidates = omitted.filter((entry) =>
     DIRECTIONS.every((direction) => !restricts(entry, direction) || staysRestricted(entry.name, direction)),
   );
+
+  // Beside a rule for an address, only a `dns:` rule keeps the other names from resolving.
+  const rest = summedEntries([
+    ...wanted.entries.map(entryJson),
+    ...omitted.filter((each) => !candidates.includes(each)),
+  ]);
+  const ofRest = new StoredRules(rest);
+  const unfiltered = [...wanted.entries, ...omitted].filter(
+    ({ name }) =>
+      filtersByDnsRules(outboundRules(ofBoth, name)) && !filtersNames(outboundRules(ofRest, name)),
+  );
+  const filtering = new Set(unfiltered.flatMap(({ name }) => [...ofBoth.withGroups([name])]));
+
+  return candidates.filter((entry) => entry.allow !== undefined || !filtering.has(entry.name));
+}
+
+function outboundRules(rules: StoredRules, name: string): Rule[] {
+  return [...rules.withGroups([name])].flatMap((entry) => rules.rulesOf(entry, 'out') ?? []);
 }

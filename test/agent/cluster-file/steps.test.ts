@@ -151,12 +151,34 @@ await t.test('what a file omits is removed without --prune only if that opens no
     const file = { networks: Object.fromEntries(networks) };
 
     const states = run(stateOf(former), file, false);
-    // A `dns:` rule allows connections, so it is removed, although further names may resolve without it.
+    // A container's own groups can combine lists in which only an omitted `dns:` rule has filtered names.
     const gained = [...permissions(states.at(-1)!).difference(permissions(states[0]!))].filter(
-      (text) => !text.includes('resolves all names'),
+      (text) => !/^member@.* resolves all names/.test(text),
     );
     if (gained.length > 0) return void test.strictSame(gained, [], JSON.stringify({ former, file }));
   }
 
   test.pass(`${rounds} files`);
 });
+
+await t.test(
+  'an omitted dns: rule stays if the lists of the file would let all names resolve',
+  async (test) => {
+    const fileWith = (lists: Record<string, string>): object => {
+      const entries = Object.entries(lists).map(([name, list]) => [
+        name,
+        { labels: { 'overlayd.allow-out': list } },
+      ]);
+      return { networks: { red: { options: { policy: 'labels' }, rules: Object.fromEntries(entries) } } };
+    };
+    const remaining = (forAll: string): string[] => {
+      const former = stateOf(fileWith({ '*': forAll, web: 'dns:a.example.org' }));
+      const [red] = run(former, fileWith({ '*': forAll }), false).at(-1)!;
+      return red!.entries.map(({ name }) => name);
+    };
+
+    test.strictSame(remaining('192.0.2.1'), ['*', 'web']);
+    test.strictSame(remaining('db'), ['*']);
+    test.strictSame(remaining('192.0.2.1, dns:b.example.org'), ['*']);
+  },
+);
