@@ -3,6 +3,7 @@ import type { Test } from 'tap';
 import type { Container, Host } from '../../agent/demo/hosts.ts';
 import { until } from '../../agent/demo/process.ts';
 import type { AttachRequest } from '../../agent/runtimes/attachments/schemas.ts';
+import { STAND_INS } from '../../proto/policy/classes.ts';
 import { Terminal } from '../drills/terminal.ts';
 import { AttachClient, addNamespace, ipOf, startHost } from './attached.ts';
 import { allKnown, testbedFor } from './cluster.ts';
@@ -179,7 +180,8 @@ netnsTest("only the host's own connections come from the gateway address", PROGR
       const stranger = seenAs(outside, host.ipv6, IPV4_ONLY, ['tcp']);
       daemons[0] = await startHost(host);
       await daemons[0].ready(1);
-      sub.strictSame(await Promise.all([...first, stranger]), [GATEWAY, GATEWAY, host.ipv4]);
+      // The stranger's network has a policy mode by now.
+      sub.strictSame(await Promise.all([...first, stranger]), [GATEWAY, GATEWAY, STAND_INS[4]]);
       await checkOwnClients(sub);
     });
 
