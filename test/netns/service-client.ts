@@ -97,6 +97,24 @@ export class ServiceClient {
     });
   }
 
+  /** The API lists a change of the backends a moment before the core has it. */
+  async untilCoreHas(backends: number): Promise<void> {
+    await until(`connections reach ${backends} backends`, WAIT_MS, async () => {
+      const names = await this.askOrThrow(backends + 1);
+      return new Set(names).size === backends;
+    });
+  }
+
+  /**
+   * Lets the kernel learn all backends. A new backend needs two connections, because its first frame changes
+   * its neighbour entry.
+   */
+  async warmUp(apis: readonly ApiClient[], backends = 2): Promise<void> {
+    await this.untilFastPath(apis);
+    await this.untilCoreHas(backends);
+    await this.ask(2 * backends);
+  }
+
   /** Opens two idle and two busy connections to each address. Returns their backends. */
   async keep(): Promise<string[]> {
     const names: string[] = [];

@@ -58,8 +58,7 @@ unitTest("the kernel's connections keep their backends under the unit", async (t
   /** The core adopts the connections at each event, so each event gets new ones. */
   const survive = (title: string, event: (sub: Test) => Promise<unknown>) =>
     t.test(title, async (sub) => {
-      await client.untilFastPath([a.api, b.api]);
-      await client.ask(2);
+      await client.warmUp([a.api, b.api]);
       const names = await whileFrozen(a, () => client.keep());
       checkShares(sub, names, BOTH, 4, 'the kernel opens idle and busy connections');
 

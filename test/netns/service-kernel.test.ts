@@ -66,18 +66,8 @@ async function setUp(t: Test, options: DaemonOptions = { args: ON }) {
 
   const frozen = <T>(work: () => Promise<T>): Promise<T> =>
     whileFrozen(daemons[0]!, () => whileFrozen(daemons[1]!, work));
-  /** The API lists a change of the backends a moment before the core has it. */
-  const untilCoreHas = (backends: number): Promise<unknown> =>
-    until(`connections reach ${backends} backends`, WAIT_MS, async () => {
-      const names = await client.askOrThrow(backends + 1);
-      return new Set(names).size === backends;
-    });
-  /** A new backend needs two connections, because its first frame changes its neighbour entry. */
-  const warmUp = async (backends = 2): Promise<void> => {
-    await client.untilFastPath(daemons.map(apiOf));
-    await untilCoreHas(backends);
-    await client.ask(2 * backends);
-  };
+  const untilCoreHas = (backends: number): Promise<void> => client.untilCoreHas(backends);
+  const warmUp = (backends?: number): Promise<void> => client.warmUp(daemons.map(apiOf), backends);
   const keepByKernel = async (sub: Test): Promise<void> => {
     await warmUp();
     checkShares(
