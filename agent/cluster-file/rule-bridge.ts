@@ -36,7 +36,7 @@ type Sides = Readonly<Record<'inbound' | 'outbound', boolean>>;
 
 /** Marks a list that only a bridge has, so that the run after an interruption removes it. */
 const BRIDGE_RULE = 'overlayd-apply';
-/** Stands in for the `dns:` rules that a bridge omits, because all names may resolve without such a rule. */
+/** Replaces the `dns:` rules that a bridge omits, because all names may resolve without such a rule. */
 const NO_DNS_NAME = 'dns:overlayd-apply.invalid';
 
 /**

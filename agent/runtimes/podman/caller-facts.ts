@@ -1,7 +1,7 @@
 /** Adds to a request of Podman what its plugin protocols, netavark and CNI, leave out. */
 import { isOneOff, labelledService } from '../../overlay/endpoints/service-role.ts';
 import type { Networks } from '../../overlay/networks/interface.ts';
-import { hasPolicyMode, optionOf } from '../../overlay/networks/options.ts';
+import { storedOptionOf } from '../../overlay/networks/options.ts';
 import type { CallerFacts } from '../attachments/interface.ts';
 import type { AttachRequest } from '../attachments/schemas.ts';
 import { storedContainer } from './container-store.ts';
@@ -18,7 +18,7 @@ export async function completedForPodman(
   if (stored === undefined) return [request, { createdMs: 0 }];
 
   const network = networks.find(request.network) ?? {};
-  const isOffOnPurpose = hasPolicyMode(network) && optionOf(network, 'policy') === 'off';
+  const isOffOnPurpose = storedOptionOf(network, 'policy') === 'off';
   const facts = {
     createdMs: stored.createdMs,
     upstream: stored.dnsServers,
