@@ -8,7 +8,8 @@ import { OverlaydError } from '../../platform/base/errors.ts';
 import { printable } from '../../platform/cli/output.ts';
 import { NAME_PATTERN, truthOf } from '../../overlay/networks/given-options.ts';
 import type { NetworkSpec } from '../../overlay/networks/interface.ts';
-import type { ComposeNetwork, Project } from './project.ts';
+import type { ComposeNetwork } from './network-definition.ts';
+import type { Project } from './project.ts';
 
 const DEFAULT_KEY = 'default';
 /** The managed plugin has a tag. */

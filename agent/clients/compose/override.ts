@@ -8,7 +8,7 @@ import { createHash } from 'node:crypto';
 import { Document, Scalar } from 'yaml';
 import { printable } from '../../platform/cli/output.ts';
 import { decodeText } from '../../platform/config/files/text.ts';
-import { ENDPOINT_LABEL, SERVICE_LABEL, labelledService } from '../../overlay/endpoints/service-role.ts';
+import { localSettings } from './local-service.ts';
 import type { ProjectNetwork } from './networks.ts';
 import type { PlacedService } from './placement.ts';
 import { containerReferences } from './project.ts';
@@ -48,18 +48,6 @@ export function overrideText({ host, services, networks, projectName, command }:
     new Document(content, { compat: 'yaml-1.1' }).toString({ lineWidth: 0, singleQuote: true }),
   ].join('');
   return `${MARKER}${checksumOf(body)}\n${body}`;
-}
-
-/** The labels that a service of this host needs. The user's own labels stay. */
-function localSettings({ name, definition, hosts, isGlobal }: PlacedService): object | undefined {
-  const hasReplicas = hosts.length > 1 || isGlobal;
-  const isValidName = labelledService({ [SERVICE_LABEL]: name }) !== undefined;
-  const labels = new Map<string, string>();
-  if (hasReplicas && isValidName) labels.set(SERVICE_LABEL, name);
-  if (definition.deploy.endpoint_mode === 'dnsrr') labels.set(ENDPOINT_LABEL, 'dnsrr');
-
-  for (const key of definition.labels.keys()) labels.delete(key);
-  return labels.size > 0 && definition.networks.size > 0 ? { labels } : undefined;
 }
 
 function disabled({ definition }: PlacedService): object {

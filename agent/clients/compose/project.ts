@@ -7,14 +7,8 @@
 import { parse } from 'yaml';
 import { z } from 'zod';
 import { OverlaydError } from '../../platform/base/errors.ts';
-
-/** A mapping keeps keys such as "constructor" apart from the properties of an object. */
-const mapOf = <T>(value: z.ZodType<T>): z.ZodType<ReadonlyMap<string, T>> =>
-  z
-    .preprocess((raw) => new Map(Object.entries(raw ?? {})), z.map(z.string(), value))
-    .default(new Map<string, T>());
-const texts = z.array(z.string()).default([]);
-const scalar = z.coerce.string();
+import { networkSchema } from './network-definition.ts';
+import { mapOf, scalar, texts } from './schema-parts.ts';
 
 const serviceSchema = z.looseObject({
   build: z.unknown().optional(),
@@ -44,22 +38,6 @@ const serviceSchema = z.looseObject({
   volumes_from: texts,
 });
 
-const networkSchema = z.object({
-  name: z.string(),
-  driver: z.string().optional(),
-  driver_opts: mapOf(scalar),
-  external: z.boolean().default(false),
-  internal: z.boolean().default(false),
-  labels: mapOf(scalar),
-  ipam: z
-    .object({
-      config: z
-        .array(z.object({ subnet: z.string().optional(), gateway: z.string().optional() }))
-        .default([]),
-    })
-    .optional(),
-});
-
 const projectSchema = z.looseObject({
   name: z.string(),
   services: mapOf(serviceSchema),
@@ -69,7 +47,6 @@ const projectSchema = z.looseObject({
 
 export type Project = z.infer<typeof projectSchema>;
 export type ComposeService = z.infer<typeof serviceSchema>;
-export type ComposeNetwork = z.infer<typeof networkSchema>;
 
 /** The keys with which a container enters a namespace of another service. */
 const NAMESPACE_KEYS = ['network_mode', 'ipc', 'pid'] as const;
