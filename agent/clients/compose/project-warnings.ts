@@ -1,9 +1,11 @@
 /** Warns of the settings in a project that do not work across hosts. They follow from the files alone. */
-import { listed, listedHosts } from '../../platform/base/findings/limits.ts';
+import { listedHosts } from '../../platform/base/findings/limits.ts';
+import { localNetworkWarning } from './local-networks.ts';
 import type { ProjectNetwork } from './networks.ts';
 import type { PlacedService } from './placement.ts';
 import { containerReferences } from './project.ts';
 import type { Project } from './project.ts';
+import { areApart, described, hostsOf } from './service-groups.ts';
 
 /** Services mount these directories to reach their own host, and not each other. */
 const SYSTEM_PATH = /^\/(?:$|(?:dev|etc|proc|run|sys|var\/run|var\/lib\/docker|var\/log)(?:\/|$))/;
@@ -57,17 +59,6 @@ function bindMountWarnings(services: readonly PlacedService[]): string[] {
     if (!areApart(users)) return [];
     return `${path} is mounted by ${described(users)}, but each host has its own copy. If they must share the data, run them on one host, or use a network file system.`;
   });
-}
-
-function localNetworkWarning(
-  { key, kind, definition }: ProjectNetwork,
-  services: readonly PlacedService[],
-): string[] {
-  const users = services.filter((service) => service.definition.networks.has(key));
-  if (kind !== 'local' || !areApart(users)) return [];
-  return [
-    `network "${key}" has the driver ${definition.driver}, so overlayd does not connect ${described(users)}. To put it on overlayd, set "driver: overlay".`,
-  ];
 }
 
 /** `hostsWithout` returns the hosts of the service on which another service does not run. */
@@ -125,18 +116,4 @@ function swarmWarnings({ name, definition: { deploy, hostname }, hosts }: Placed
     );
   }
   return warnings;
-}
-
-function hostsOf(services: readonly PlacedService[]): Set<string> {
-  return new Set(services.flatMap(({ hosts }) => hosts));
-}
-
-/** Whether one of the services runs on a host that lacks another one. */
-function areApart(services: readonly PlacedService[]): boolean {
-  const { size } = hostsOf(services);
-  return services.some(({ hosts }) => hosts.length < size);
-}
-
-function described(services: readonly PlacedService[]): string {
-  return listed(services.map(({ name, hosts }) => `"${name}" (on ${listedHosts(hosts)})`));
 }
