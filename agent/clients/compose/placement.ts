@@ -11,16 +11,15 @@
  *
  * As in Swarm, a host must then meet all constraints.
  */
-import { OverlaydError } from '../../platform/base/errors.ts';
 import { listedHosts, naturalOrder } from '../../platform/base/findings/limits.ts';
-import { printable } from '../../platform/cli/output.ts';
-import { didYouMean } from '../../platform/config/nearest.ts';
+import { readConstraints } from './constraints.ts';
+import type { Constraint } from './constraints.ts';
+import { knownHost, placementError } from './known-hosts.ts';
 import type { ComposeService, Project } from './project.ts';
 
 const HOSTS_KEY = 'x-hosts';
 /** Compose accepts every key that begins with "x-", so a misspelt one would fall back to the default. */
 const SIMILAR_KEY = /^x-hosts?$/i;
-const HOSTNAME_CONSTRAINT = /^\s*node\.hostname\s*(==|!=)\s*(\S+)\s*$/i;
 
 export interface PlacedService {
   readonly name: string;
@@ -31,26 +30,23 @@ export interface PlacedService {
   readonly isGlobal: boolean;
 }
 
-interface Constraint {
-  readonly host: string;
-  readonly isExcluded: boolean;
-}
-
 /** `known` are the names of all hosts, also of those that are down. Throws OverlaydError. */
 export function placeServices(project: Project, known: readonly string[]): PlacedService[] {
   if (project.services.size === 0)
     throw placementError('the project has no services', 'Name the file that has them with -f.');
 
   const defaults = listedIn(project, 'the top of the file', known);
+  const constraints = readConstraints(project, known);
   return Array.from(project.services, ([name, definition]) => {
     const isGlobal = definition.deploy.mode === 'global';
-    const hosts = hostsOf({ name, definition, isGlobal }, defaults, known).sort(naturalOrder);
-    return { name, definition, hosts, isGlobal };
+    const hosts = hostsOf({ name, definition, isGlobal }, constraints.get(name)!, defaults, known);
+    return { name, definition, hosts: hosts.sort(naturalOrder), isGlobal };
   });
 }
 
 function hostsOf(
   { name, definition, isGlobal }: Omit<PlacedService, 'hosts'>,
+  constraints: readonly Constraint[],
   defaults: readonly string[] | undefined,
   known: readonly string[],
 ): string[] {
@@ -60,7 +56,6 @@ function hostsOf(
 
   const own = listedIn(definition, subject, known);
   const texts = definition.deploy.placement?.constraints ?? [];
-  const constraints = texts.map((text) => parseConstraint(text, subject, known));
   const ignoresDefaults = isGlobal || constraints.some(({ isExcluded }) => !isExcluded);
   const candidates = own ?? (ignoresDefaults ? known : defaults);
   const hosts = (candidates ?? known).filter((candidate) =>
@@ -109,28 +104,4 @@ function listedIn(
 
 function isName(item: unknown): item is string | number {
   return typeof item === 'string' || typeof item === 'number';
-}
-
-function parseConstraint(text: string, subject: string, known: readonly string[]): Constraint {
-  const [, operator, name] = HOSTNAME_CONSTRAINT.exec(text) ?? [];
-  if (name !== undefined) return { host: knownHost(name, subject, known), isExcluded: operator === '!=' };
-  throw placementError(
-    `${subject} has the constraint "${text}", but overlayd knows only node.hostname with == or !=`,
-    `Replace it with "node.hostname == ${known[0]}", or remove it and list the hosts in x-hosts.`,
-  );
-}
-
-/** Like Swarm, this ignores the case of letters, unless two hosts differ only in it. */
-function knownHost(name: string, subject: string, known: readonly string[]): string {
-  if (known.includes(name)) return name;
-  const similar = known.filter((host) => host.toLowerCase() === name.toLowerCase());
-  if (similar.length === 1) return similar[0]!;
-  throw placementError(
-    `${subject} names the host "${name}", which is not in the cluster${didYouMean(name, known)}`,
-    `Correct the name, or let that host join first. The cluster has ${listedHosts(known)}.`,
-  );
-}
-
-function placementError(message: string, hint: string): OverlaydError {
-  return new OverlaydError('OVL_COMPOSE_PLACEMENT', printable(message), { hint: printable(hint) });
 }
