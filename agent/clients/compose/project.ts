@@ -10,8 +10,15 @@ import { OverlaydError } from '../../platform/base/errors.ts';
 import { networkSchema } from './network-definition.ts';
 import { mapOf, scalar, texts } from './schema-parts.ts';
 
+/** A secret or a config of the project. */
+const fileObjectSchema = z.looseObject({ file: z.string().optional() });
+/** A secret or a config that a service mounts. */
+const fileReferences = z.array(z.looseObject({ source: z.string() })).default([]);
+
 const serviceSchema = z.looseObject({
   build: z.unknown().optional(),
+  command: z.array(scalar).nullish(),
+  configs: fileReferences,
   container_name: z.string().optional(),
   depends_on: mapOf(z.object({ condition: z.string().optional() })),
   deploy: z
@@ -19,21 +26,45 @@ const serviceSchema = z.looseObject({
       mode: z.string().optional(),
       replicas: z.int().optional(),
       endpoint_mode: z.string().optional(),
-      placement: z.object({ constraints: texts }).optional(),
+      labels: mapOf(scalar).optional(),
+      placement: z.looseObject({ constraints: texts, max_replicas_per_node: z.int().optional() }).optional(),
+      resources: z.object({ reservations: z.looseObject({}).optional() }).optional(),
+      restart_policy: z
+        .looseObject({ condition: z.string().optional(), max_attempts: z.int().optional() })
+        .optional(),
     })
     .default({}),
+  environment: mapOf(scalar.nullable()),
   hostname: z.string().optional(),
+  image: z.string().optional(),
   ipc: z.string().optional(),
   labels: mapOf(scalar),
   links: texts,
   network_mode: z.string().optional(),
   networks: mapOf(z.unknown()),
   pid: z.string().optional(),
-  ports: z.array(z.object({ published: scalar.optional(), host_ip: z.string().optional() })).default([]),
+  ports: z
+    .array(
+      z.looseObject({
+        published: scalar.optional(),
+        host_ip: z.string().optional(),
+        mode: z.string().optional(),
+      }),
+    )
+    .default([]),
   profiles: texts,
+  restart: z.string().optional(),
   scale: z.int().optional(),
+  secrets: fileReferences,
   volumes: z
-    .array(z.object({ type: z.string(), source: z.string().optional(), read_only: z.boolean().optional() }))
+    .array(
+      z.object({
+        type: z.string(),
+        source: z.string().optional(),
+        target: z.string().optional(),
+        read_only: z.boolean().optional(),
+      }),
+    )
     .default([]),
   volumes_from: texts,
 });
@@ -42,7 +73,16 @@ const projectSchema = z.looseObject({
   name: z.string(),
   services: mapOf(serviceSchema),
   networks: mapOf(networkSchema),
-  volumes: mapOf(z.object({ driver: z.string().optional(), driver_opts: mapOf(scalar) })),
+  volumes: mapOf(
+    z.object({
+      name: z.string().optional(),
+      driver: z.string().optional(),
+      driver_opts: mapOf(scalar),
+      labels: mapOf(scalar),
+    }),
+  ),
+  secrets: mapOf(fileObjectSchema),
+  configs: mapOf(fileObjectSchema),
 });
 
 export type Project = z.infer<typeof projectSchema>;
