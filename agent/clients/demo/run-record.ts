@@ -9,9 +9,13 @@
 import { mkdirSync, readFileSync, readdirSync, rmSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { spawnSync } from 'node:child_process';
+import { statFields } from '../../platform/io/cpu-group.ts';
+import { TICK_MS } from '../../platform/io/cpu-time.ts';
+import { clockOffsetMs } from '../../platform/io/time-namespace.ts';
 import { ipBatch } from './process.ts';
 
 export const RECORDS = '/run/overlayd-testbeds';
+const START_TIME_FIELD = 22;
 
 interface ProcessName {
   readonly pid: number;
@@ -147,13 +151,9 @@ function removeCgroup(name: string): void {
 }
 
 function startTimeOf(pid: number): string | undefined {
-  try {
-    const stat = readFileSync(`/proc/${pid}/stat`, 'utf8');
-    // The command name (field 2) may hold spaces and brackets; count from its closing bracket.
-    return stat.slice(stat.lastIndexOf(')') + 2).split(' ')[19];
-  } catch {
-    return undefined;
-  }
+  const ticks = statFields(`/proc/${pid}/stat`)(START_TIME_FIELD);
+  // The kernel adds the offset of the reader's time namespace, and another run may be in another one.
+  return ticks && String(Number(ticks) - Math.floor(clockOffsetMs('boottime') / TICK_MS));
 }
 
 function isAlive(name: ProcessName): boolean {

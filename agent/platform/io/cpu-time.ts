@@ -7,7 +7,7 @@ import { basename, join } from 'node:path';
 import { readOrEmpty, statFields } from './cpu-group.ts';
 
 /** procfs counts in units of USER_HZ, which is 100 on every supported architecture. */
-const TICK_MS = 10;
+export const TICK_MS = 10;
 const STAT = { userTicks: 14, systemTicks: 15 } as const;
 /** Captures the number of a CPU, its idle time, and the time that it was idle while a task waited for I/O. */
 const CPU_LINE = /^cpu(\d+) \d+ \d+ \d+ (\d+) (\d+)/gm;

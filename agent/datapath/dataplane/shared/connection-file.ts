@@ -30,8 +30,10 @@ import { randomFillSync } from 'node:crypto';
 import { constants as system } from 'node:os';
 import { dirname } from 'node:path';
 import { errno, errnoName, fallocate, memfdCreate, mmapShared } from '../../../platform/io/libc.ts';
+import { monotonicMs } from '../../../platform/base/clock.ts';
 import { reasonOf } from '../../../platform/base/reason.ts';
 import { systemError } from '../../../platform/io/system-error.ts';
+import { kernelMsAt } from '../../../platform/io/time-namespace.ts';
 import {
   CONNECTION_BASE,
   CONNECTION_LAST_BALANCED,
@@ -293,11 +295,10 @@ function initialise(fd: number, { header, size }: FileLayout): void {
  * the core's memory. Throws OverlaydError.
  */
 export function mapConnections(core: Core, base: number, store: ConnectionStore, hasBody: boolean): void {
-  const [seconds, nanoseconds] = process.hrtime();
-  const nowMs = performance.now();
-  const sinceBoot = seconds - Math.floor(nowMs / 1000);
-  core.view.setInt32(STATE_BOOT_MS, nanoseconds / 1e6 - (nowMs % 1000), true);
-  core.view.setUint32(STATE_BOOT_SECONDS, sinceBoot, true);
+  const nowMs = monotonicMs();
+  const kernelMs = kernelMsAt(nowMs);
+  core.view.setInt32(STATE_BOOT_MS, (kernelMs % 1000) - (nowMs % 1000), true);
+  core.view.setUint32(STATE_BOOT_SECONDS, Math.floor(kernelMs / 1000) - Math.floor(nowMs / 1000), true);
 
   mapRange(base, store.table, store.fd, 0, HEAD_BYTES);
   mapBody(base, store.table, hasBody || store.directory === undefined ? store.fd : store.standInFd);

@@ -7,7 +7,6 @@
  * runtimes that write their rules to nftables, as Podman does.
  */
 import { statSync } from 'node:fs';
-import { uptime } from 'node:os';
 import { z } from 'zod';
 import { addressOf } from '../../../../proto/prefix.ts';
 import { bootId } from '../../../platform/base/boot-id.ts';
@@ -17,6 +16,7 @@ import { ipFamily } from '../../../platform/config/address.ts';
 import { isHostEnd } from '../../../platform/io/tap/endpoint-veth.ts';
 import type { Link } from '../../../platform/io/netlink/links.ts';
 import { ISOLATED_GROUP } from '../../../platform/io/tap/tap-isolation.ts';
+import { kernelUptimeMs } from '../../../platform/io/time-namespace.ts';
 import { StateFile, intactEntries } from '../../../platform/store/state-file.ts';
 import type { StateFormat } from '../../../platform/store/state-file.ts';
 import { ipv6DefaultDevices, localRoutes } from '../../networks/subnets/local-routes.ts';
@@ -57,7 +57,7 @@ const FORMAT: StateFormat<z.infer<typeof fileSchema> | undefined> = {
 function salvage(text: string, path: string): z.infer<typeof fileSchema> | undefined {
   const boot = bootId();
   const writtenMs = statSync(path, { throwIfNoEntry: false })?.mtimeMs ?? 0;
-  if (!text.includes(boot) && writtenMs < wallMs() - uptime() * 1_000) return undefined;
+  if (!text.includes(boot) && writtenMs < wallMs() - kernelUptimeMs()) return undefined;
   const intact = intactEntries(text, guardedSchema);
   const families = ([4, 6] as const)
     .filter((family) => isForwarding(family))
