@@ -79,6 +79,8 @@ export interface EndpointEntry {
   readonly ips: readonly string[];
   readonly name: string;
   readonly held: boolean;
+  /** The container's Compose project, if its host announces one. */
+  readonly project?: string;
 }
 
 /**
@@ -263,8 +265,9 @@ export class ForwardingView {
   *endpoints(vni?: number): Generator<EndpointEntry> {
     for (const [key, table] of this.#networks) {
       if (vni !== undefined && vni !== key) continue;
-      for (const [mac, { owner, ips, name, held }] of table.winners()) {
-        yield { vni: key, mac, owner, ips: ips.map(({ ip }) => ip), name, held };
+      for (const [mac, { owner, ips, name, held, project }] of table.winners()) {
+        const entry = { vni: key, mac, owner, ips: ips.map(({ ip }) => ip), name, held };
+        yield project === undefined ? entry : { ...entry, project };
       }
     }
   }

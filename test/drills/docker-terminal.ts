@@ -4,10 +4,10 @@ import type { Engine } from '../docker/engine.ts';
 import type { Fix } from './drill.ts';
 import { Terminal } from './terminal.ts';
 
-export function dockerTerminal(engine: Engine): Terminal {
+export function dockerTerminal(engine: Engine, environment: Readonly<Record<string, string>> = {}): Terminal {
   return new Terminal(engine.host, {
     inside: (argv) => engine.inside(argv),
-    environment: { DOCKER_HOST: `unix://${engine.socket}` },
+    environment: { DOCKER_HOST: `unix://${engine.socket}`, ...environment },
     programs: { docker: [DOCKER] },
   });
 }

@@ -220,14 +220,14 @@ const RUNTIMES = [
   {
     name: 'compose2',
     what: 'Compose 2',
-    files: /^test\/(netns\/.+\/compose|docker\/(compose-hosts|getting-started))\./,
+    files: /^test\/(netns\/.+\/compose|docker\/(compose-bridge|compose-hosts|getting-started))\./,
     script: 'conda-program.sh',
     args: ['docker-compose=2.26', 'docker-compose'],
   },
   {
     name: 'compose-newest',
     what: 'the newest Compose',
-    files: /^test\/(netns\/.+\/compose|docker\/compose-hosts)\./,
+    files: /^test\/(netns\/.+\/compose|docker\/compose-(bridge|hosts))\./,
     script: 'conda-program.sh',
     args: ['docker-compose', 'docker-compose'],
   },

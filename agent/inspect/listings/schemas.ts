@@ -35,6 +35,8 @@ export const filterSchema = z.object({
   /** Selects the rows that have one of these names or addresses. An empty list selects all rows. */
   names: z.array(z.string().max(255)).max(NAMES_MAX),
   host: z.string().max(255).optional(),
+  /** Selects the containers of these Compose projects. */
+  projects: z.array(z.string()).readonly().optional(),
 });
 
 export const requestSchema = filterSchema.extend({

@@ -189,6 +189,7 @@ export const fdbEntrySchema = z.object({
   local: z.boolean(),
   /** The container's name, if its host knows it from Docker. */
   name: z.string().optional(),
+  project: z.string().optional().describe("The container's Compose project"),
 });
 
 export type FdbEntry = z.infer<typeof fdbEntrySchema>;

@@ -23,6 +23,8 @@ import { stoppedOn } from '../engine-api/stopped.ts';
 import type { StoppedSource } from '../engine-api/stopped.ts';
 import type { StartChecks } from '../starts/start-checks.ts';
 import { checkAvailability } from './availability.ts';
+import { bridgedProjects } from './compose-projects.ts';
+import type { BridgedProject } from './compose-projects.ts';
 import type { DriverDeps } from './driver/deps.ts';
 import { DockerEndpoints } from './driver/docker-endpoints.ts';
 import { DockerNetworks } from './driver/docker-networks.ts';
@@ -47,6 +49,8 @@ const RECONCILE_SECONDS = 60;
 const CHECK_SECONDS = 2;
 /** The retry interval for the default socket. */
 const RETRY_MS = 10_000;
+/** The doctor needs the rest of its time to ask other hosts about the projects. */
+const PROJECTS_MS = 3_000;
 
 type Plugin = { readonly path: string; readonly isDefault: boolean };
 
@@ -77,6 +81,8 @@ export interface DockerSide {
   readonly stopped: StoppedSource;
   /** Running containers that have lost their interface. */
   lostInterfaces(): LostInterface[];
+  /** Empty while Docker does not respond, which `findings` reports. */
+  bridgedProjects(): Promise<BridgedProject[]>;
   findings(): Promise<Finding[]>;
   limits(): Finding[];
   close(): Promise<void>;
@@ -128,6 +134,10 @@ export async function openDocker(options: DockerOptions): Promise<DockerSide> {
     routes: [route(mirrorApi.cleanUp, () => driver?.mirror?.cleanUp() ?? { removed: [], inUse: [] })],
     stopped: stoppedSource(runtime, driver?.mirror),
     lostInterfaces: () => driver?.lost.list() ?? [],
+    async bridgedProjects() {
+      if (api === undefined || watcher?.isConnected !== true) return [];
+      return bridgedProjects(api, AbortSignal.timeout(PROJECTS_MS)).catch(() => []);
+    },
     async findings() {
       const absence = api === undefined ? [] : await checkAvailability(api.socket, store.networks.size > 0);
       const responds = absence.length === 0 && watcher?.isConnected === true;

@@ -30,7 +30,7 @@ export class FdbView {
     const names = new Map(networks.map((network) => [network.vni, network.name]));
     const byIndex = new Map(networks.map((network) => [network.index, network]));
     const entries: FdbEntry[] = [];
-    for (const { vni, mac, owner, ips, name: label } of reconciler.view.endpoints()) {
+    for (const { vni, mac, owner, ips, name: label, project } of reconciler.view.endpoints()) {
       const network = names.get(vni);
       if (network === undefined || (name !== undefined && name !== network)) continue;
       const local = owner === config.nodeName;
@@ -44,6 +44,7 @@ export class FdbView {
         ...(vtep === undefined ? {} : { vtep }),
         local,
         ...(label === '' ? {} : { name: label }),
+        ...(project !== undefined && { project }),
       });
     }
     const seen = new Set(entries.map((entry) => `${entry.vni} ${entry.mac}`));

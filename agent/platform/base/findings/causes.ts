@@ -50,6 +50,7 @@ export const hostDown = (name: string): string => `${CAUSE.anyHostDown}/${name}`
 export const duplicateIp = (network: string, ip: string): string => `duplicate-ip/${network}/${ip}`;
 export const blockedAddress = (ip: string): string => `blocked-address/${ip}`;
 export const uplinkUnsteady = (name: string): string => `uplink/${name}`;
+export const splitProject = (name: string): string => `compose-bridge/${name}`;
 export const dataPortBlocked = (name: string): string => `${CAUSE.anyDataPort}/${name}`;
 
 /** The causes that break the contact with all other hosts. */

@@ -15,6 +15,10 @@ export const CHECKS = {
   ],
   clock: ['The clocks of two hosts differ by a second or more.'],
   clone: ['A state directory was copied to another machine.', 'installation.md#cloned-machines'],
+  'compose-bridge': [
+    "A Compose project runs on a bridge of this host, apart from its containers on the cluster's network.",
+    '../guides/compose.md',
+  ],
   config: ['The configuration is invalid, or has a questionable value.', 'configuration.md'],
   daemon: [
     'The daemon does not respond, or is not ready.',

@@ -6,10 +6,12 @@
  * another host are not mirrored, because Compose refuses a network that lacks its own labels.
  */
 import { DOCKER_LABEL } from '../../../../proto/networks/docker-successors.ts';
+import { splitProject } from '../../../platform/base/findings/causes.ts';
 import { FindingLog, limited } from '../../../platform/base/findings/finding.ts';
 import type { Finding } from '../../../platform/base/findings/finding.ts';
 import type { Log } from '../../../platform/base/log.ts';
 import { reasonOf } from '../../../platform/base/reason.ts';
+import { COMPOSE_PROJECT } from '../../../overlay/endpoints/service-role.ts';
 import type { DockerState, NetworkDefinition, Networks } from '../../../overlay/networks/interface.ts';
 import { CoalescedTask, SerialQueue } from '../../../platform/base/serial-queue.ts';
 import { isAbsent, isReadOnly } from '../../engine-api/api.ts';
@@ -249,12 +251,14 @@ async function removeIfUnused(api: Api, id: string): Promise<boolean> {
   return true;
 }
 
-function nameTaken({ Name, Driver }: DockerNetwork): Finding {
+function nameTaken({ Name, Driver, Labels }: DockerNetwork): Finding {
+  const project = Labels[COMPOSE_PROJECT];
   return {
     check: 'docker-networks',
     severity: 'warn',
     what: `Docker on this host has its own network "${Name}" (driver ${Driver}), so containers on it are not in the cluster's network of that name`,
     cure: `Disconnect its containers, if it has any, and run "docker network rm ${Name}". overlayd then creates the cluster's network in Docker.`,
+    ...(project !== undefined && { possibleCauses: [splitProject(project)] }),
   };
 }
 
