@@ -22,6 +22,8 @@ const READY: usize = 280;
 
 /** The binding only records the port's addresses. The port's traffic is not filtered. */
 export const BINDING_UNGUARDED: u32 = 1;
+/** Until 0.10.0: the container also reaches the service rows of FORMER_CLIENT (service.ts). */
+export const BINDING_FORMER_RANGE: u32 = 2;
 const BINDING_USED: u32 = 0x8000;
 
 function bindingAt(port: u32): usize {
@@ -36,6 +38,10 @@ export function bindingOf(port: u32): usize {
 
 export function bindingIsUnguarded(binding: usize): bool {
   return (load<u32>(binding, FLAGS) & BINDING_UNGUARDED) != 0;
+}
+
+export function portHasFormerRange(port: u32): bool {
+  return port < PORT_MAX && (load<u32>(bindingAt(port), FLAGS) & BINDING_FORMER_RANGE) != 0;
 }
 
 export function bindingMac(binding: usize): u64 {
@@ -70,7 +76,7 @@ export function bindingStage(port: u32, place: u32, ip: usize): bool {
 export function bindingPut(port: u32, mac: u64, count: u32, flags: u32): bool {
   if (port >= PORT_MAX || count > BINDING_IPS) return false;
   const at = bindingAt(port);
-  const kept = (flags & BINDING_UNGUARDED) | BINDING_USED;
+  const kept = (flags & (BINDING_UNGUARDED | BINDING_FORMER_RANGE)) | BINDING_USED;
   const hasSameAddresses = load<u32>(at, ADDRESSES) == count && equal(at + FIRST, at + READY, count << 4);
   if (!hasSameAddresses || bindingMac(at) != mac || load<u32>(at, FLAGS) != kept) invalidate(portTag(port));
   store<u64>(at, mac);

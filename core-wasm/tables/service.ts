@@ -37,6 +37,11 @@ const CLIENT: usize = 48;
 const VIRTUAL_PREFIX_IPV6: u64 = 0x646c766f8efd;
 /** The key for lookups by address alone. No combination of protocol and port has this value. */
 const ANY_PORT: u32 = 0xffffffff;
+/**
+ * Until 0.10.0: both halves of the client of a row with a virtual IP of 0.8.0. No packet has that source. The
+ * row stands for all containers that 0.8.0 has started.
+ */
+const FORMER_CLIENT: u64 = u64.MAX_VALUE;
 
 export function serviceAt(service: u32): usize {
   return SERVICE_BASE + service * SERVICE_SIZE;
@@ -108,7 +113,10 @@ export function serviceFind(network: u32, high: u64, low: u64, protocol: u32, po
   return row ? row : findKey(network, high, low, 0, 0, 0);
 }
 
-/** Like `serviceFind`, but the client's own row comes first. */
+/**
+ * Like `serviceFind`, but the client's own row comes first. With `hasFormerRange`, a row of FORMER_CLIENT
+ * counts as a common one.
+ */
 export function serviceFindFor(
   network: u32,
   high: u64,
@@ -117,16 +125,18 @@ export function serviceFindFor(
   port: u32,
   clientHigh: u64,
   clientLow: u64,
+  hasFormerRange: bool,
 ): usize {
-  const own = findKey(network, high, low, 0, clientHigh, clientLow);
-  return own ? own : serviceFind(network, high, low, protocol, port);
+  let row = findKey(network, high, low, 0, clientHigh, clientLow);
+  if (!row) row = serviceFind(network, high, low, protocol, port);
+  return row || !hasFormerRange ? row : findKey(network, high, low, 0, FORMER_CLIENT, FORMER_CLIENT);
 }
 
 /**
- * True for the ranges that are reserved for virtual IPs, whether in use or not: 240.0.0.0/4 and
- * fd8e:6f76:6c64::/48.
+ * True for 240.0.0.0/4 and fd8e:6f76:6c64::/48, which contain the virtual IPs of mesh ports. The core never
+ * routes a container's packet to these ranges. The virtual IPs of services are in their network's subnet.
  */
-function isVirtualRange(high: u64, low: u64): bool {
+export function isVirtualRange(high: u64, low: u64): bool {
   if (isMapped(high, low)) return ((low >> 32) & 0xf0) == 0xf0 && low >> 32 != 0xffffffff;
   return (high & 0xffffffffffff) == VIRTUAL_PREFIX_IPV6;
 }

@@ -33,6 +33,16 @@ export const isInside = (inner: Block, outer: Block): boolean =>
 export const anyHolds = (blocks: readonly Block[], address: bigint): boolean =>
   blocks.some((block) => holds(block, address));
 
+/**
+ * Users and tools mistake 10.42.7.0 and 10.42.7.255 for network and broadcast addresses, even in a /16.
+ * The first address of an IPv6 /64 looks like the anycast address of its routers.
+ */
+export function looksSpecial(address: bigint, family: Family): boolean {
+  if (family === 6) return BigInt.asUintN(64, address) === 0n;
+  const last = address & 0xffn;
+  return last === 0n || last === 0xffn;
+}
+
 export function halves({ base, bits }: Block): [Block, Block] {
   const half = bits - 1;
   return [

@@ -6,16 +6,20 @@
  *
  * Operators number static addresses consecutively, and such an address brings its surrounding block to the
  * host that requests it. The neighbours of static addresses are therefore allocated last, also after the
- * static address was released.
+ * static address was released. Only the service block comes after them (service-block.ts), and its virtual
+ * IPs go only to a container that requests them.
  */
 import type { Family } from '../prefix.ts';
 import type { Block } from './block.ts';
-import { anyHolds, endOf, halves, holds, sizeOf, total } from './block.ts';
+import { anyHolds, endOf, halves, holds, looksSpecial, sizeOf, subtract, total } from './block.ts';
 import type { Askers, Holder } from './holders.ts';
 import { Holders } from './holders.ts';
+import { serviceBlockOf } from './service-block.ts';
 
 export interface SpaceOptions {
   readonly subnet: Block;
+  /** The part of the subnet that is divided into ranges. The default is the whole subnet. */
+  readonly shared?: Block;
   readonly family: Family;
   readonly reserved: readonly bigint[];
   /** Name of this host in `setSeen`. */
@@ -37,6 +41,7 @@ export class Space {
   readonly holders = new Holders();
   /** The addresses that containers of this host use outside its blocks. They are not in `used`. */
   readonly reclaimed = new Set<bigint>();
+  readonly serviceBlock: Block | undefined;
   readonly #family: Family;
   readonly #self: string | undefined;
   readonly #special: readonly bigint[];
@@ -48,11 +53,13 @@ export class Space {
    */
   readonly #staticBlocks = new Set<bigint>();
   #seen: ReadonlyMap<bigint, string | undefined> = new Map();
-  /** Caches the addresses that are used, seen or reserved for a container, in ascending order. */
+  #virtual: ReadonlySet<bigint> = new Set();
+  /** Caches the addresses that are used, seen, virtual or reserved for a container, in ascending order. */
   #sortedTaken: bigint[] | undefined;
   #next: bigint;
 
   constructor(options: SpaceOptions) {
+    this.serviceBlock = serviceBlockOf(options.shared ?? options.subnet);
     this.#family = options.family;
     this.#self = options.self;
     this.#special = [...new Set([...edges(options), ...options.reserved])];
@@ -107,6 +114,21 @@ export class Space {
     this.#sortedTaken = undefined;
   }
 
+  /** Sets the virtual IPs of the network's services. */
+  setVirtual(virtual: ReadonlySet<bigint>): void {
+    this.#virtual = virtual;
+    this.#sortedTaken = undefined;
+  }
+
+  get virtualCount(): number {
+    return this.#virtual.size;
+  }
+
+  /** The blocks without the service block. */
+  outsideServices(blocks: readonly Block[]): readonly Block[] {
+    return this.serviceBlock === undefined ? blocks : subtract(blocks, this.serviceBlock);
+  }
+
   use(address: bigint, holder = NOBODY): void {
     this.reclaimed.delete(address);
     this.#used.add(address);
@@ -135,36 +157,33 @@ export class Space {
 
   /**
    * Finds a free address. It prefers one that an asker had before, then one that was never used, and then the
-   * one that was released first. The neighbours of static addresses come after all of these.
+   * one that was released first. The neighbours of static addresses come after all of these, and the
+   * service block last.
    */
   next(blocks: readonly Block[], askers: Askers = []): bigint | undefined {
     const isOurs = (address: bigint): boolean =>
-      anyHolds(blocks, address) && !this.#used.has(address) && !this.isSpecial(address);
+      anyHolds(blocks, address) && !this.#used.has(address) && !this.#isExcluded(address);
     const isFree = (address: bigint): boolean => isOurs(address) && !this.#seen.has(address);
     // An address may still be announced for a moment after its release.
     const isFreeAgain = (address: bigint): boolean =>
       isFree(address) ||
       (this.#self !== undefined && this.#seen.get(address) === this.#self && isOurs(address));
-    const find = (isWanted: (address: bigint) => boolean): bigint | undefined =>
-      this.#fresh(blocks, (address) => isWanted(address) && !this.#looksSpecial(address)) ??
-      this.#fresh(blocks, isWanted) ??
-      this.holders.oldest((address) => isWanted(address) && isFree(address));
+    const find = (part: readonly Block[], isWanted: (address: bigint) => boolean): bigint | undefined =>
+      this.#fresh(part, (address) => isWanted(address) && !looksSpecial(address, this.#family)) ??
+      this.#fresh(part, isWanted) ??
+      this.holders.oldest((address) => anyHolds(part, address) && isWanted(address) && isFree(address));
+    const outside = this.outsideServices(blocks);
     const isApart = (address: bigint): boolean => !this.#staticBlocks.has(this.#firstNeighbour(address));
     return (
       this.holders.ofBefore(askers, isFreeAgain) ??
-      (this.#staticBlocks.size > 0 ? find(isApart) : undefined) ??
-      find(() => true)
+      (this.#staticBlocks.size > 0 ? find(outside, isApart) : undefined) ??
+      find(outside, () => true) ??
+      find(blocks, () => true)
     );
   }
 
-  /**
-   * Users and tools mistake 10.42.7.0 and 10.42.7.255 for network and broadcast addresses, even in a /16.
-   * The first address of an IPv6 /64 looks like the anycast address of its routers.
-   */
-  #looksSpecial(address: bigint): boolean {
-    if (this.#family === 6) return BigInt.asUintN(64, address) === 0n;
-    const last = address & 0xffn;
-    return last === 0n || last === 0xffn;
+  #isExcluded(address: bigint): boolean {
+    return this.isSpecial(address) || this.#virtual.has(address);
   }
 
   #fresh(blocks: readonly Block[], isWanted: (address: bigint) => boolean): bigint | undefined {
@@ -189,7 +208,7 @@ export class Space {
         address < end;
         address++
       ) {
-        if (this.#used.has(address) || this.isSpecial(address)) continue;
+        if (this.#used.has(address) || this.#isExcluded(address)) continue;
         if (this.holders.past.has(address) || !isWanted(address)) continue;
         if (!this.#seen.has(address)) return address;
         if (++seen > SEEN_MAX) return undefined;
@@ -198,7 +217,7 @@ export class Space {
     return undefined;
   }
 
-  /** Whether `next` finds an address. Unlike `count`, it leaves out those that are seen in use. */
+  /** Whether `next` finds an address. Unlike `count`, it leaves out seen and virtual ones. */
   hasFree(blocks: readonly Block[]): boolean {
     const taken = new Set([...this.#ascending(), ...this.#special]);
     return total(blocks) > [...taken].filter((address) => anyHolds(blocks, address)).length;
@@ -254,8 +273,8 @@ export class Space {
   }
 
   #ascending(): readonly bigint[] {
-    this.#sortedTaken ??= [...this.#used, ...this.#seen.keys(), ...this.holders.kept].sort((a, b) =>
-      a < b ? -1 : a > b ? 1 : 0,
+    this.#sortedTaken ??= [...this.#used, ...this.#seen.keys(), ...this.holders.kept, ...this.#virtual].sort(
+      (a, b) => (a < b ? -1 : a > b ? 1 : 0),
     );
     return this.#sortedTaken;
   }

@@ -1,39 +1,46 @@
 /**
- * Computes the virtual IPs of services. A virtual IP is a function of the VNI and the service name, so all
- * hosts agree on it without coordination. IPv4 addresses come from the reserved range 240.0.0.0/4 (RFC 1112,
- * section 4), which no other network uses and which containers treat as ordinary unicast.
- *
- * 240.0.0.0/16 and fd8e:6f76:6c64::/64 are set aside for the hosts themselves.
+ * The candidates for a service's virtual IP. They are the addresses of the subnet's service block
+ * (ipam/service-block.ts), beginning at a hash of the name. A position counts from that first candidate.
  */
-import { bytesToIp } from '../address.ts';
 import { encodeText } from '../bytes.ts';
+import { holds, sizeOf } from '../ipam/block.ts';
+import type { Block } from '../ipam/block.ts';
+import type { Family } from '../prefix.ts';
 import { Hash64 } from '../state/records/hash.ts';
 
-/**
- * The number of /16 prefixes for networks. The last /16 of the range is unused, because it contains the
- * broadcast address.
- */
-const PREFIXES = 4_094;
-/**
- * The number of virtual IPs per prefix. The first and the last address are unused, because a kernel may treat
- * them specially.
- */
-const NAMES = 0xfffe;
-const ULA = [0xfd8e, 0x6f76, 0x6c64] as const;
-
-/** The prefix that contains all virtual IPs of a network, in CIDR notation. */
-export function servicePrefix(vni: number, family: 4 | 6): string {
-  return `${addressIn(vni, family, 0)}/${family === 4 ? 16 : 80}`;
+/** One subnet of a network, as a source of virtual IPs. */
+export interface AddressSpace {
+  readonly family: Family;
+  /** Undefined if the subnet is too small. */
+  readonly block: Block | undefined;
+  /** The addresses that a container may get at any time, such as a macvlan range. */
+  readonly reserved: readonly Block[];
+  /** Until 0.10.0: the hosts of 0.8.0 whose ranges are among the reserved addresses. */
+  readonly olderHosts?: readonly string[];
 }
 
-export function serviceAddress(vni: number, family: 4 | 6, name: string): string {
-  const hash = new Hash64().bytes(encodeText(name)).finish();
-  return addressIn(vni, family, 1 + Number(hash % BigInt(NAMES)));
+export function nameHash(name: string): bigint {
+  return new Hash64().bytes(encodeText(name)).finish();
 }
 
-function addressIn(vni: number, family: 4 | 6, host: number): string {
-  const prefix = 1 + (vni % PREFIXES);
-  const groups =
-    family === 4 ? [0xf000 + prefix, host] : [...ULA, 1 + (vni >>> 16), vni & 0xffff, 0, 0, host];
-  return bytesToIp(Uint8Array.from(groups.flatMap((group) => [group >> 8, group & 0xff])))!;
+export class Candidates {
+  readonly count: number;
+  readonly #block: Block;
+  readonly #first: number;
+
+  constructor(block: Block, name: string) {
+    this.count = Number(sizeOf(block));
+    this.#block = block;
+    this.#first = Number(nameHash(name) % sizeOf(block));
+  }
+
+  at(position: number): bigint {
+    return this.#block.base + BigInt((this.#first + position) % this.count);
+  }
+
+  /** Undefined for an address outside the block. */
+  positionOf(address: bigint): number | undefined {
+    if (!holds(this.#block, address)) return undefined;
+    return (Number(address - this.#block.base) - this.#first + this.count) % this.count;
+  }
 }

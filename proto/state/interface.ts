@@ -47,6 +47,8 @@ export const TABLE = {
   publicAddresses: 27,
   absentHost: 28,
   configuredEncryption: 29,
+  serviceAddress: 30,
+  reservedAddresses: 31,
 } as const;
 export type Table = (typeof TABLE)[keyof typeof TABLE];
 

@@ -9,7 +9,6 @@ import { until } from '../../agent/clients/demo/process.ts';
 import { doctorApi } from '../../agent/inspect/doctor/api.ts';
 import type { Background } from '../../agent/clients/demo/process.ts';
 import { servicesApi } from '../../agent/overlay/services/api.ts';
-import { serviceAddress } from '../../proto/services/address.ts';
 import { DriverHosts, dockerTest } from './driver-hosts.ts';
 import { IMAGE } from './engine.ts';
 import type { DockerContainer, Engine } from './engine.ts';
@@ -116,8 +115,8 @@ async function rollingUpdate(t: Test, hosts: DriverHosts, client: DockerContaine
     async () => Object.keys(await statesOn(hosts, 0, 'web')).length === MEMBERS,
   );
   const address = await resolve(client, 'web');
-  const { vni } = (await hosts.daemon(0).status()).networks.find(({ name }) => name === 'blue')!;
-  t.equal(address, serviceAddress(vni, 4, 'web'), 'one address for all');
+  const listed = await new ApiClient(hosts.daemon(0).socket).ask(servicesApi.list);
+  t.strictSame([address], listed.find(({ name }) => name === 'web')?.addresses, 'one address for all');
   const connections = connect(client, address);
   await until('all answer', 20_000, () => Object.keys(soFar(connections).answers).length === MEMBERS);
   // A server exits after one idle second. Only the soak suite relies on the client's host being quicker than

@@ -16,7 +16,6 @@ import type { Background } from '../../agent/clients/demo/process.ts';
 import { testbedProblem } from '../../agent/clients/demo/testbed.ts';
 import { doctorApi } from '../../agent/inspect/doctor/api.ts';
 import { servicesApi } from '../../agent/overlay/services/api.ts';
-import { serviceAddress } from '../../proto/services/address.ts';
 import { DEAD_HOLD_MS } from '../../proto/state/replica/options.ts';
 import { startDnsServer } from '../netns/support/overlay/gateway-dns.ts';
 import { missing, rootTest } from '../netns/support/guard.ts';
@@ -221,8 +220,10 @@ async function setUp(t: Test): Promise<Scene> {
       return answers.has('web1') && answers.has('web2');
     });
   }
-  const { vni } = (await hosts.daemon(0).status()).networks.find(({ name }) => name === 'front')!;
-  const [webIp, soloIp] = ['web', 'solo'].map((name) => serviceAddress(vni, 4, name));
+  const listed = await new ApiClient(hosts.daemon(0).socket).ask(servicesApi.list);
+  const [webIp, soloIp] = ['web', 'solo'].map(
+    (name) => listed.find((each) => each.name === name)!.addresses![0],
+  );
   const inside = [web1.ipv4, web2.ipv4, soloIp, webIp, webIp, webIp].map((ip) => `${ip}:81`);
   for (const container of containers) {
     const urlsInside = container === proxy ? ['http://127.0.0.1:8000/', `http://${soloIp}/`] : [];

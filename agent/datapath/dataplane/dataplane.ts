@@ -56,7 +56,12 @@ export interface PortBinding {
   readonly ips: readonly string[];
   /** If true, the addresses are only recorded, and the port may also send from others. */
   readonly isOpen?: boolean;
+  /** Until 0.10.0: the port also reaches the services whose `client` is FORMER_CLIENT. */
+  readonly hasFormerRange?: boolean;
 }
+
+/** Until 0.10.0: the `client` of a service row for all ports with `hasFormerRange`. */
+export const FORMER_CLIENT = 'ffff:ffff:ffff:ffff:ffff:ffff:ffff:ffff';
 
 /** The event for a frame that the anti-spoofing guard dropped. */
 export interface RefusedFrame {

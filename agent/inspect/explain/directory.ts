@@ -4,7 +4,6 @@ import { endpointAddresses } from '../../../proto/names/endpoint-addresses.ts';
 import type { NamedNetwork } from '../../../proto/names/lookup.ts';
 import { backendsOf } from '../../../proto/services/backends.ts';
 import { identify } from '../../../proto/services/containers.ts';
-import { NetworkServices } from '../../../proto/services/services.ts';
 import type { Service } from '../../../proto/services/services.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
 import type { State } from '../../../proto/state/replica/state.ts';
@@ -17,6 +16,7 @@ import type { EndpointSource } from '../../overlay/endpoints/endpoint.ts';
 import type { Links } from '../../overlay/endpoints/links.ts';
 import type { NamesFeature } from '../../overlay/names/feature.ts';
 import type { ChosenView } from '../../overlay/services/chosen-view.ts';
+import type { ServicesFeature } from '../../overlay/services/feature.ts';
 import type { ExplainNetwork } from './networks.ts';
 
 export interface DirectoryOptions {
@@ -24,6 +24,7 @@ export interface DirectoryOptions {
   readonly dataplane: Pick<Dataplane, 'fdb' | 'taps'>;
   readonly view: Pick<ForwardingView, 'endpoints'>;
   readonly chosen: Pick<ChosenView, 'winners' | 'named' | 'endpointWith'>;
+  readonly services: Pick<ServicesFeature, 'of' | 'nameOf'>;
   readonly state: Pick<State, 'hiddenRecords' | 'rights'>;
   readonly endpoints: Pick<EndpointSource, 'list'>;
   readonly endpointLinks: Pick<Links, 'listOpen'>;
@@ -158,12 +159,18 @@ export class Directory {
     return undefined;
   }
 
-  serviceAt(ip: string, network: ExplainNetwork): Service | undefined {
-    return [...this.#services(network).values()].find(({ addresses }) => addresses.includes(ip));
+  /** The name that a virtual IP leads to, which may have fewer than two containers by now. */
+  serviceAt(ip: string, { vni }: ExplainNetwork): Pick<Service, 'name' | 'backends'> | undefined {
+    const { services, chosen } = this.#options;
+    const name = services.nameOf(vni, ip);
+    return name === undefined ? undefined : { name, backends: backendsOf(chosen.named(vni, name)) };
   }
 
   /** The service with only those backends that a local container reaches. */
-  reachedBy({ network: { vni }, ips: [ip = ''] }: Endpoint, service: Service): Service {
+  reachedBy(
+    { network: { vni }, ips: [ip = ''] }: Endpoint,
+    service: Pick<Service, 'name'>,
+  ): Pick<Service, 'name' | 'backends'> {
     const { chosen } = this.#options;
     const sender = chosen.endpointWith(vni, ip);
     return {
@@ -173,7 +180,7 @@ export class Directory {
   }
 
   #services({ vni }: ExplainNetwork): ReadonlyMap<string, Service> {
-    return new NetworkServices(vni, this.#options.chosen).read();
+    return this.#options.services.of(vni);
   }
 
   #knownNetworks(): ExplainNetwork[] {

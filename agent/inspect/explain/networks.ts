@@ -1,6 +1,5 @@
 /** Collects what `overlayd explain` needs to know about each network of the cluster. */
 import { cidrContains } from '../../../proto/prefix.ts';
-import { servicePrefix } from '../../../proto/services/address.ts';
 import { ipFamily } from '../../platform/config/address.ts';
 import type { GatewayNetwork } from '../../overlay/gateway/plan.ts';
 import { isDefaultNetwork } from '../../overlay/networks/definitions/cluster-subnets.ts';
@@ -88,13 +87,8 @@ export function hasAddress({ subnets }: ExplainNetwork, ip: string): boolean {
   return subnets.some((subnet) => cidrContains(subnet, ip));
 }
 
-/** Whether the address is in the range of the network's virtual IPs. */
-export function hasVirtualIp({ vni }: ExplainNetwork, ip: string): boolean {
-  return cidrContains(servicePrefix(vni, ipFamily(ip)), ip);
-}
-
-/** Whether the address is in the range of the virtual IPs of any network (proto/services/address.ts). */
-export function isVirtualIp(ip: string): boolean {
+/** Whether the address is in a range that the packet core never routes (core-wasm/tables/service.ts). */
+export function isNeverRouted(ip: string): boolean {
   return (
     ip !== '255.255.255.255' &&
     ['240.0.0.0/4', 'fd8e:6f76:6c64::/48'].some((range) => cidrContains(range, ip))

@@ -13,7 +13,7 @@ import { isDefault, localRoutes } from '../../overlay/networks/subnets/local-rou
 import * as causes from './causes.ts';
 import { labelOf } from './directory.ts';
 import type { Directory, Endpoint } from './directory.ts';
-import { hasAddress, hasVirtualIp, ofFamily } from './networks.ts';
+import { hasAddress, ofFamily } from './networks.ts';
 import type { ExplainNetwork } from './networks.ts';
 import type { Cause } from './schemas.ts';
 
@@ -37,6 +37,8 @@ export interface Target {
   readonly label: string;
   /** The overlay network that the address belongs to, if any. */
   readonly network: ExplainNetwork | undefined;
+  /** The address is a virtual IP of `network`. */
+  readonly isService?: boolean | undefined;
   /** The cluster was searched, and no container has the address. */
   readonly isVacant?: boolean | undefined;
   /** The fix that attaches the sender to `network`, if that is not its own. */
@@ -49,19 +51,16 @@ export interface Target {
  */
 export function targetOf(directory: Directory, senders: readonly Endpoint[], to: string, label = to): Target {
   const ip = canonicalIp(to) ?? resolve(directory, senders, to);
-  const owns = (network: ExplainNetwork): boolean => hasAddress(network, ip) || hasVirtualIp(network, ip);
+  const hasService = (network: ExplainNetwork): boolean => directory.serviceAt(ip, network) !== undefined;
+  const owns = (network: ExplainNetwork): boolean => hasAddress(network, ip) || hasService(network);
   const near = senders.find(({ network }) => owns(network));
   if (near !== undefined) return { sender: near, ip, label, network: near.network };
   // A container's default route points to a network that has a gateway.
   const sender =
     senders.find(({ network }) => ofFamily(network.hostGateways, ip) !== undefined) ?? senders[0]!;
   const owners = directory.networks.filter(owns);
-  return {
-    sender,
-    ip,
-    label,
-    network: owners.find(({ routed }) => routed && sender.network.routed) ?? owners[0],
-  };
+  const network = owners.find(({ routed }) => routed && sender.network.routed) ?? owners[0];
+  return { sender, ip, label, network, isService: network && hasService(network) };
 }
 
 /**
@@ -130,7 +129,7 @@ export function whyIsolated(target: Target): Cause | undefined {
     { label: labelOf(sender), network: sender.network },
     { label, network },
   ];
-  if (hasVirtualIp(network, ip)) return causes.foreignService(from, to, attachFix);
+  if (target.isService === true) return causes.foreignService(from, to, attachFix);
   if (isVacant === true) return causes.vacantAddress(sender.network, network, ip);
   return causes.differentNetworks(from, to, attachFix);
 }

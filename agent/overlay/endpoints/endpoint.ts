@@ -82,7 +82,7 @@ export interface Endpoint {
    * gateway.
    */
   readonly hasGatewayDns?: boolean | undefined;
-  /** The container has a route to the virtual IPs of the network with this VNI. */
+  /** Until 0.10.0: 0.8.0 has started the container, with a route to the former virtual IPs of this VNI. */
   readonly servicesVni?: number | undefined;
   /**
    * The ports that the user asked for (`-p`), as text for messages. Another endpoint of the container may

@@ -23,7 +23,7 @@ import { findInterface, isInterfaceLost } from './container-end.ts';
 import { nameOf, tapOf } from './endpoint.ts';
 import type { Endpoint, EndpointChange, EndpointSource, EndpointUpdate } from './endpoint.ts';
 import type { EndpointJournal } from './endpoint-journal.ts';
-import { interfaceConfig, servicesVniFor } from './interface-config.ts';
+import { interfaceConfig } from './interface-config.ts';
 import type { InterfaceConfig } from './interface-config.ts';
 import type { Links } from './links.ts';
 import { Losses } from './losses.ts';
@@ -138,9 +138,7 @@ export class Endpoints implements EndpointSource {
    */
   async attach(id: string, { gateways, ...request }: AttachRequest): Promise<InterfaceConfig> {
     const before = this.known(id);
-    const network = this.#options.networks.find(before.network);
-    const others = this.list().filter((other) => other.id !== id && other.netns === request.netns);
-    const change = { ...request, isDetached: undefined, servicesVni: servicesVniFor(network, others) };
+    const change = { ...request, isDetached: undefined, servicesVni: undefined };
     await this.#change(id, change);
     return this.configOf({ ...before, ...change }, gateways);
   }

@@ -47,6 +47,7 @@ export interface EndpointsFeatureOptions extends Pick<
   readonly networks: LinksOptions['networks'] & PortGuardOptions['networks'];
   readonly portPolicy: LinksOptions['portPolicy'];
   readonly addresses: EndpointsOptions['addresses'] & { restore(held: Iterable<ClaimedAddress>): void };
+  readonly isVirtual: PortGuardOptions['isVirtual'];
   readonly dataplane: PortGuardOptions['dataplane'];
   readonly reconciler: LinksOptions['reconciler'] & PortGuardOptions['reconciler'];
 }

@@ -1,5 +1,5 @@
 /** Decides the gateways, routes, DNS servers and MTU of a container's interface. */
-import { servicePrefix } from '../../../proto/services/address.ts';
+import { formerPrefix } from '../../../proto/services/former-range.ts';
 import { ipFamily } from '../../platform/config/address.ts';
 import { prefixesOf } from '../networks/egress-via.ts';
 import { gatewayFor } from '../networks/host-gateway.ts';
@@ -9,10 +9,7 @@ import type { Endpoint } from './endpoint.ts';
 export interface InterfaceConfig {
   /** The default gateway of each address family that has one. */
   readonly gateways: { readonly 4: string | undefined; readonly 6: string | undefined };
-  /**
-   * On-link routes to the network's virtual IPs. With them, services are also reachable on internal networks,
-   * and from containers whose default route is on another network.
-   */
+  /** Until 0.10.0: the on-link routes that 0.8.0 has given the container, for an interface that is replaced. */
   readonly routes: readonly string[];
   /** The named prefixes that the container reaches via the network's gateway and another host. */
   readonly prefixes: readonly string[];
@@ -39,26 +36,9 @@ export function interfaceConfig(
   return {
     gateways: { 4: gateway(4), 6: gateway(6) },
     routes:
-      servicesVni === undefined ? [] : Array.from(families, (family) => servicePrefix(servicesVni, family)),
+      servicesVni === undefined ? [] : Array.from(families, (family) => formerPrefix(servicesVni, family)),
     prefixes: prefixesOf(network?.labels, self),
     dnsServers: dnsFamilies.flatMap((family) => gateway(family) ?? []),
     mtu: network?.mtu,
   };
-}
-
-/**
- * The VNI whose virtual IPs a container reaches through a new endpoint. Two networks can have the same prefix
- * for them, and Docker does not start a container that would get a route twice. So the result is undefined if
- * one of the container's `others` endpoints already has the route.
- */
-export function servicesVniFor(
-  network: NetworkDefinition | undefined,
-  others: readonly Endpoint[],
-): number | undefined {
-  if (network === undefined) return undefined;
-  const prefix = servicePrefix(network.vni, 4);
-  const isTaken = others.some(
-    ({ servicesVni: vni }) => vni !== undefined && servicePrefix(vni, 4) === prefix,
-  );
-  return isTaken ? undefined : network.vni;
 }

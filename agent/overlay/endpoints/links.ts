@@ -165,7 +165,9 @@ export class Links {
     const before = link.endpoint;
     link.endpoint = endpoint;
     const open = link.port === undefined ? undefined : this.onPort(link.port);
-    if (open !== undefined && endpoint.floating !== before.floating)
+    const isSameBinding =
+      endpoint.floating === before.floating && endpoint.servicesVni === before.servicesVni;
+    if (open !== undefined && !isSameBinding)
       this.#options.networks.ports.bind(open.port, bindingOf(link, open.network));
     if (open !== undefined) this.portChanged.emit(open.port);
     if (link.closing !== undefined) return;
@@ -416,6 +418,12 @@ function hasHostEnd(tap: string): boolean {
   }
 }
 
-function bindingOf({ mac, endpoint: { ips, floating = [] } }: Link, { guard }: JoinedNetwork): PortBinding {
-  return { mac, ips: [...ips, ...floating], ...(guard === 'off' && { isOpen: true }) };
+function bindingOf({ mac, endpoint }: Link, { guard }: JoinedNetwork): PortBinding {
+  const { ips, floating = [], servicesVni } = endpoint;
+  return {
+    mac,
+    ips: [...ips, ...floating],
+    ...(guard === 'off' && { isOpen: true }),
+    ...(servicesVni !== undefined && { hasFormerRange: true }),
+  };
 }

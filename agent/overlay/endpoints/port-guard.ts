@@ -2,8 +2,8 @@
  * Lets a container with its own TAP add addresses itself, as keepalived does with a floating address.
  *
  * The packet core drops frames from addresses that a container was not given, and reports them. The container
- * gets such an address if it has CAP_NET_ADMIN, the address is in the network's subnet, and no running
- * container was given it. Its port is then bound to the address, and announces it again. If two containers
+ * gets such an address if it has CAP_NET_ADMIN, the address is in the network's subnet, and neither a running
+ * container nor a service has it. Its port is then bound to the address, and announces it again. If two containers
  * take the same address, the later announcement wins on all hosts, and the other port loses the binding.
  *
  * A port also loses an address that its container no longer answers for. A former holder is then probed
@@ -36,6 +36,8 @@ export interface PortGuardOptions {
   readonly reconciler: Pick<Reconciler, 'takeIp' | 'hasIp' | 'keepOnlyIps' | 'remove' | 'view' | 'changed'>;
   /** Whether the endpoint's container has CAP_NET_ADMIN. May reject. */
   readonly isNetAdmin: (endpoint: Endpoint) => Promise<boolean>;
+  /** Whether an address of a network is the virtual IP of a service. */
+  readonly isVirtual: (networkId: string, ip: string) => boolean;
   readonly log: Log;
 }
 
@@ -129,6 +131,8 @@ export class PortGuard {
     if (network.guard === 'strict') return 'the network has the option guard=strict';
     const subnet = this.#subnets(endpoint.network).find((cidr) => cidrContains(cidr, ip));
     if (subnet === undefined) return 'it is not in the subnet';
+    if (this.#options.isVirtual(network.id, ip))
+      return 'a service has it as its virtual IP, because the network does not reserve it with --aux-address';
     return isReservedIn(subnet, ip) ? 'it is the network or broadcast address' : undefined;
   }
 

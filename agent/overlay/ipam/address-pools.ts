@@ -71,6 +71,8 @@ const SLEPT_MS = 5_000;
 export class AddressPools implements Addresses {
   /** The owner of an address that a local container uses has given it to another container. */
   readonly duplicate = new Signal<{ network: string; ip: string }>();
+  /** Signals that the pools have done their due work, which follows each change. */
+  readonly pumped = new Signal();
   /** Set only on a Kubernetes Node. */
   readonly podCidrs = new Hook<PodCidrs>();
   readonly #options: AddressPoolsOptions;
@@ -282,6 +284,7 @@ export class AddressPools implements Addresses {
 
     this.#isPumping = false;
     this.#timer.armWithin(Math.max(SOON_MS, next - now));
+    this.pumped.emit();
   }
 
   #endSave(pool: NetworkPool, error: Error | undefined): void {
@@ -353,6 +356,10 @@ export class AddressPools implements Addresses {
   /** `hasNewKey`: the host has been reinstalled, so the ranges that it announces now are not meant. */
   unreclaimed(host: string, hasNewKey: boolean): Unreclaimed[] {
     return this.pools().flatMap((pool) => unreclaimed(pool, host, hasNewKey) ?? []);
+  }
+
+  poolOf(networkId: string, family: 4 | 6): NetworkPool | undefined {
+    return this.#pools.find(networkId, family);
   }
 
   pools(): NetworkPool[] {

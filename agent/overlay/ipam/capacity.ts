@@ -71,7 +71,10 @@ export function shortageFix(networkPool: NetworkPool): string {
   if (down.length > 0) return startOrRemove(down);
 
   const { name } = network;
-  const fix = `Remove containers, which "overlayd containers --network ${name}" lists. Or ${recreation(name, 'a larger subnet')}`;
+  const { virtualCount } = pool.space;
+  const services =
+    virtualCount === 0 ? '' : `Services have ${virtualCount} of the addresses as virtual IPs. `;
+  const fix = `${services}Remove containers, which "overlayd containers --network ${name}" lists. Or ${recreation(name, 'a larger subnet')}`;
   return pausedHint(networkPool) ?? fix;
 }
 

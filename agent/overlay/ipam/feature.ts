@@ -1,10 +1,13 @@
 /** Connects the address pools to gossip, replicated state and the API. */
 import { TABLE } from '../../../proto/state/interface.ts';
+import { decodeMeta } from '../../../proto/swim/meta.ts';
+import { isOlderRelease } from '../../../proto/versions.ts';
 import { isUp } from '../../../proto/swim/peer.ts';
 import type { State } from '../../../proto/state/replica/state.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
 import type { Log } from '../../platform/base/log.ts';
+import { unwatchAll } from '../../platform/base/signal.ts';
 import type { Unwatch } from '../../platform/base/signal.ts';
 import type { RunConfig } from '../../platform/config/run-config.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
@@ -18,6 +21,8 @@ import { ipamRoutes } from './api.ts';
 import { PoolMembership } from './members.ts';
 import type { MembershipParts } from './members.ts';
 import { ipamMetrics } from './metrics.ts';
+import { ServiceBlocks } from './service-blocks.ts';
+import type { ServiceBlocksOptions } from './service-blocks.ts';
 
 export interface AddressesOptions {
   readonly config: RunConfig;
@@ -28,6 +33,7 @@ export interface AddressesOptions {
   readonly definitions: NetworkDefinitions;
   /** Whether the network is in this host's configuration. */
   readonly isConfigured: (name: string) => boolean;
+  readonly ipRangeOf: ServiceBlocksOptions['ipRangeOf'];
   /** Resolves a network's name or id. Throws OverlaydError. */
   readonly nameOf: (nameOrId: string) => string;
   readonly log: Log;
@@ -35,6 +41,7 @@ export interface AddressesOptions {
 
 export class AddressesFeature implements Feature {
   readonly pools: AddressPools;
+  readonly serviceBlocks: ServiceBlocks;
   readonly routes;
   readonly metrics;
   readonly #unwatch: Unwatch;
@@ -98,7 +105,24 @@ export class AddressesFeature implements Feature {
       isTheirs: isRangeMessage,
       handle: (from, bytes) => pools.handleMessage(from, bytes),
     });
-    this.#unwatch = gossip.changed.clusterRecords.watch((changes) => pools.handleChanges(changes));
+    const serviceBlocks = new ServiceBlocks({
+      state,
+      pools,
+      definitionOf: (id) => definitions.find(id),
+      ipRangeOf: options.ipRangeOf,
+      isOlder(host) {
+        const member = gossip.swim.member(host);
+        return member !== undefined && isOlderRelease(decodeMeta(member.meta)?.version ?? '', '0.9.0');
+      },
+    });
+    this.#unwatch = unwatchAll(
+      gossip.changed.clusterRecords.watch((changes) => {
+        pools.handleChanges(changes);
+        if (changes.some(({ table }) => table === TABLE.reservedAddresses)) serviceBlocks.update();
+      }),
+      pools.pumped.watch(() => serviceBlocks.update()),
+    );
+    this.serviceBlocks = serviceBlocks;
     this.pools = pools;
     this.routes = ipamRoutes(pools, options.nameOf, (host) =>
       checkCurrentName({ state, swim: gossip.swim }, host),

@@ -4,6 +4,7 @@ import { identify } from '../../../proto/services/containers.ts';
 import type { StateNode } from '../../../proto/state/interface.ts';
 import type { Winner } from '../../../proto/view/network-table.ts';
 import type { Container, Endpoint, SearchedNetwork, Workload } from '../endpoints/endpoint.ts';
+import type { VirtualIpAccess } from '../services/known-services.ts';
 
 export interface NameSources {
   readonly self: string;
@@ -14,7 +15,7 @@ export interface NameSources {
     resolve(
       network: string,
       name: string,
-      routedVni: number | undefined,
+      access: VirtualIpAccess,
       own?: readonly string[],
       client?: { readonly project: string; readonly ips: readonly string[] },
     ): readonly string[] | undefined;
@@ -38,7 +39,8 @@ export function searchedNetworks(
   return (container?.searchOrder ?? alphabeticalOrder(endpoints, networks)).map((network): NamedNetwork => {
     if ('names' in network)
       return { ...network, addresses: (name) => (network.names.has(name) ? 'upstream' : undefined) };
-    const { servicesVni, ips, workload } = endpoints.find(({ id }) => id === network.endpoint) ?? {};
+    const endpoint = endpoints.find(({ id }) => id === network.endpoint);
+    const { ips, workload } = endpoint ?? {};
     const project = workload && identify(workload).project;
     const client = project === undefined ? undefined : { project, ips: ips ?? [] };
     return {
@@ -48,7 +50,7 @@ export function searchedNetworks(
         services.resolve(
           network.overlay,
           name,
-          servicesVni,
+          accessOf(endpoint),
           hasName(workload, name) ? ips : undefined,
           client,
         ),
@@ -63,6 +65,12 @@ export function searchedNetworks(
           .every((each) => (identify(each).project ?? project) !== project),
     };
   });
+}
+
+/** A macvlan container gets replies from its neighbours directly, so the core could not translate them. */
+function accessOf(endpoint: Endpoint | undefined): VirtualIpAccess {
+  if (endpoint === undefined || endpoint.link === 'shared') return 'none';
+  return endpoint.servicesVni === undefined ? 'subnet' : 'also-former';
 }
 
 /** `name` is in lower case. */

@@ -2,13 +2,16 @@
  * Services: resolves names on this host's networks, and keeps the load balancer's tables in the packet core
  * up to date.
  */
-import { NetworkServices } from '../../../proto/services/services.ts';
+import type { Service as KnownService } from '../../../proto/services/services.ts';
+import { TABLE } from '../../../proto/state/interface.ts';
+import type { StateChange } from '../../../proto/state/interface.ts';
 import type { Winner } from '../../../proto/view/network-table.ts';
 import { route } from '../../platform/api/route.ts';
 import type { Route } from '../../platform/api/route.ts';
 import { everySeconds } from '../../platform/base/beat.ts';
 import { pauseAfterMs } from '../../platform/base/burst.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
+import { limited } from '../../platform/base/findings/finding.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
 import { CoalescedTask } from '../../platform/base/serial-queue.ts';
 import { unwatchAll } from '../../platform/base/signal.ts';
@@ -17,8 +20,9 @@ import { BACKEND_MAX, SERVICE_MAX } from '../../datapath/dataplane/shared/core-a
 import type { Dataplane } from '../../datapath/dataplane/dataplane.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
 import type { Metric } from '../../platform/metrics/metric.ts';
+import type { ServiceBlocks } from '../ipam/service-blocks.ts';
 import { servicesApi } from './api.ts';
-import { serviceLimits, servicesFindings } from './findings.ts';
+import { serviceLimits, servicesFindings, withoutAddress } from './findings.ts';
 import type { NetworkService } from './findings.ts';
 import { KnownServices } from './known-services.ts';
 import type {
@@ -26,6 +30,7 @@ import type {
   KnownServicesOptions,
   ProjectClient,
   VirtualAddress,
+  VirtualIpAccess,
 } from './known-services.ts';
 import { listServices, withPublished } from './listing.ts';
 import type { SharedPorts } from './listing.ts';
@@ -34,8 +39,12 @@ import type { NamesCache } from './names-cache.ts';
 import type { Service } from './schemas.ts';
 import { ServiceRows } from './service-rows.ts';
 
-export interface ServicesOptions {
-  readonly self: string;
+export interface ServicesOptions extends Pick<
+  KnownServicesOptions,
+  'self' | 'state' | 'isTaken' | 'isComplete' | 'formerClients'
+> {
+  readonly blocks: Pick<ServiceBlocks, 'spacesOf' | 'setVirtual' | 'changed'>;
+  readonly recordsChanged: Watchable<readonly StateChange[]>;
   readonly cache: Pick<NamesCache, 'changed' | 'restoredVipHolders' | 'saveVipHolders'> & {
     readonly view: KnownServicesOptions['view'];
   };
@@ -47,7 +56,7 @@ export interface ServicesOptions {
   /** The VNI of the one of `networks` that has this name. */
   readonly vniOf: (name: string) => number | undefined;
   /** The networks whose records this host only reads, in order to open their mesh ports. */
-  readonly others: () => readonly Pick<AttachedNetwork, 'name' | 'vni'>[];
+  readonly others: () => readonly Omit<AttachedNetwork, 'index'>[];
   readonly sharedPorts: (network: string) => SharedPorts | undefined;
   /** The names with published ports on all networks, without their backends. */
   readonly publishedServices: () => readonly Service[];
@@ -82,14 +91,14 @@ export class ServicesFeature implements Feature {
   #pauseUntilMs = 0;
 
   constructor(options: ServicesOptions) {
-    const { cache, networks, dataplane } = options;
+    const { cache, blocks, dataplane } = options;
     const limits = { firstIndex: 0, servicesMax: SERVICES_MAX, backendsMax: BACKENDS_MAX };
     this.#options = options;
     this.#rows = new ServiceRows({ dataplane, ...limits });
     this.#known = new KnownServices({
-      self: options.self,
+      ...options,
       view: cache.view,
-      networks,
+      spacesOf: (id) => blocks.spacesOf(id),
       rows: this.#rows,
       restored: (vni) => cache.restoredVipHolders(vni),
     });
@@ -108,9 +117,16 @@ export class ServicesFeature implements Feature {
     const schedule = (): void => this.#task.schedule(Math.max(0, this.#pauseUntilMs - monotonicMs()));
     this.#unwatch = unwatchAll(
       cache.changed.watch(schedule),
+      blocks.changed.watch(schedule),
+      options.recordsChanged.watch((changes) => {
+        if (changes.some(({ table }) => table === TABLE.serviceAddress)) schedule();
+      }),
       // The backends of a Swarm service are identified by address, and need not have a name.
       options.addressesChanged.watch(() => {
-        if (this.#known.hasVips) schedule();
+        if (this.#known.hasVips || this.#known.isOutdated) schedule();
+      }),
+      everySeconds(1, () => {
+        if (this.#known.isOutdated) schedule();
       }),
       // The packet core deletes the rows of a network together with the network, so this update cannot wait.
       options.networksChanged.watch(() => this.#update()),
@@ -129,12 +145,22 @@ export class ServicesFeature implements Feature {
   resolve(
     network: string,
     name: string,
-    routedVni: number | undefined,
+    access: VirtualIpAccess,
     own?: readonly string[],
     client?: ProjectClient,
   ): readonly string[] | undefined {
     const vni = this.#options.vniOf(network);
-    return vni === undefined ? undefined : this.#known.resolve(vni, name, routedVni, own, client);
+    return vni === undefined ? undefined : this.#known.resolve(vni, name, access, own, client);
+  }
+
+  /** The services of a network that this host is attached to, by name. */
+  of(vni: number): ReadonlyMap<string, KnownService> {
+    return this.#known.of(vni);
+  }
+
+  /** The name that a virtual IP leads to, even if that name is no service any more. */
+  nameOf(vni: number, ip: string): string | undefined {
+    return this.#known.nameOf(vni, ip);
   }
 
   /** See `KnownServices.isClaimed`. */
@@ -173,7 +199,11 @@ export class ServicesFeature implements Feature {
   }
 
   findings(): Finding[] {
-    return servicesFindings(this.#all());
+    const lacking = this.#options.networks().flatMap(({ name, vni }) => {
+      const { services, spaces } = this.#known.namesOf(vni) ?? {};
+      return services && spaces ? withoutAddress(name, [...services.values()], spaces) : [];
+    });
+    return [...servicesFindings(this.#all()), ...limited(lacking)];
   }
 
   limits(): Finding[] {
@@ -200,8 +230,8 @@ export class ServicesFeature implements Feature {
     const attached = new Set(networks().map(({ vni }) => vni));
     return [...networks(), ...others()]
       .filter(({ name }) => only === undefined || name === only)
-      .map(({ name, vni }) => {
-        const known = attached.has(vni) ? this.#known.of(vni) : new NetworkServices(vni, view).read();
+      .map(({ id, name, vni }) => {
+        const known = attached.has(vni) ? this.#known.of(vni) : this.#known.ofOther({ id, vni });
         const rows = listServices(name, view.winners(vni), known, sharedPorts(name));
         const ofNetwork = published.filter((row) => row.network === name);
         return { vni, services: withPublished(rows, ofNetwork) };
@@ -209,13 +239,32 @@ export class ServicesFeature implements Feature {
   }
 
   #update(): void {
-    const { cache, networks } = this.#options;
     const began = monotonicMs();
     this.#known.update();
     this.#known.noteOutages(this.#options.isDown);
-    cache.saveVipHolders(new Map(networks().map(({ vni }) => [vni, this.#known.vipHolders(vni)])));
+    this.#shareAddresses();
     const now = monotonicMs();
     this.#pauseUntilMs = now + pauseAfterMs(now - began, PAUSE_FACTOR);
+  }
+
+  /** Passes the virtual IPs to the state directory and to the address pools. */
+  #shareAddresses(): void {
+    const { cache, blocks, networks } = this.#options;
+    const all = networks().flatMap(({ id, vni }) => {
+      const names = this.#known.namesOf(vni);
+      return names === undefined ? [] : { id, vni, names };
+    });
+    cache.saveVipHolders(new Map(all.map(({ vni, names }) => [vni, names.stored()])));
+
+    const inUse = all.filter(({ names }) => names.services.size + names.held.size > 0);
+    blocks.setVirtual(
+      new Map(
+        inUse.map(({ id, names }) => [
+          id,
+          new Set(names.held.values().flatMap(({ addresses }) => addresses)),
+        ]),
+      ),
+    );
   }
 
   #all(): NetworkService[] {

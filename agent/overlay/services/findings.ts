@@ -1,12 +1,17 @@
 /** Findings of `overlayd doctor` about services. */
+import { blockText } from '../../../proto/ipam/block.ts';
+import { SUBNET_MIN_ADDRESSES } from '../../../proto/ipam/service-block.ts';
+import type { AddressSpace } from '../../../proto/services/address.ts';
 import { isServing } from '../../../proto/services/backends.ts';
 import type { BackendState } from '../../../proto/services/backends.ts';
 import { prefersSameHost } from '../../../proto/services/preference.ts';
 import type { Service } from '../../../proto/services/services.ts';
+import { familiesOf } from '../../../proto/services/stable-addresses.ts';
 import { CUT_OFF, hostDown } from '../../platform/base/findings/causes.ts';
 import { limited } from '../../platform/base/findings/finding.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
 import { listed, listedHosts } from '../../platform/base/findings/limits.ts';
+import { recreation } from '../networks/subnets/route-overlaps.ts';
 import { BACKENDS_MAX } from './service-rows.ts';
 import type { LeftOut } from './service-rows.ts';
 
@@ -50,6 +55,44 @@ function withUnusedPreference(services: readonly NetworkService[]): Finding[] {
       cure: 'If clients on the network should prefer their host too, recreate its containers without the label overlayd.endpoint=dnsrr.',
     })),
   );
+}
+
+/** Reports the services of a network that resolve to their backends, because they have no virtual IP. */
+export function withoutAddress(
+  network: string,
+  services: readonly Service[],
+  spaces: readonly AddressSpace[],
+): Finding[] {
+  const lacking = services.filter(({ mode, addresses }) => mode === 'vip' && addresses.length === 0);
+  if (lacking.length === 0) return [];
+
+  const names = listed(lacking.map(({ name }) => `"${name}"`).sort());
+  const finding = (cause: string, cure: string, severity: Finding['severity'] = 'warn'): Finding[] => [
+    {
+      check,
+      severity,
+      what: `these services of network "${network}" have no virtual IP and resolve to their backends, because ${cause}: ${names}`,
+      cure,
+    },
+  ];
+  const otherSubnet = (subnet: string): string =>
+    `If the clients look a name up again when its backends change, give the backends the label overlayd.endpoint=dnsrr. Otherwise, ${recreation(network, subnet)}`;
+  const needed = spaces.filter(({ family }) => lacking.some((each) => familiesOf(each, [family]).length > 0));
+  const older = [...new Set(needed.flatMap(({ olderHosts = [] }) => olderHosts))];
+
+  // Such a network usually has only macvlan containers, which use no virtual IPs.
+  if (needed.length === 0)
+    return finding('their addresses are in no subnet of it', otherSubnet('a subnet'), 'info');
+  if (needed.some(({ block }) => block === undefined))
+    return finding(
+      `its subnet has fewer than ${SUBNET_MIN_ADDRESSES} addresses`,
+      otherSubnet('a larger subnet'),
+    );
+  if (older.length > 0)
+    return finding('hosts of 0.8.0 may give the addresses to containers', `Upgrade ${listedHosts(older)}.`);
+
+  const blocks = needed.map(({ block, family }) => blockText(block!, family));
+  return finding(`no address is free in ${blocks.join(' or ')}`, otherSubnet('a larger subnet'));
 }
 
 /** The records of other hosts do not name the runtime of a container, so the fix names both. */

@@ -11,30 +11,37 @@ import { addressesForBackend, uniqueAliasOf } from '../../../proto/services/iden
 import { prefersSameHost } from '../../../proto/services/preference.ts';
 import { isService } from '../../../proto/services/services.ts';
 import type { Service } from '../../../proto/services/services.ts';
-import { StableAddresses } from '../../../proto/services/stable-addresses.ts';
-import type { BalancedNames, ServiceName } from '../../../proto/services/stable-addresses.ts';
+import type { BalancedName } from '../../../proto/services/stable-addresses.ts';
 import type { Winner } from '../../../proto/view/network-table.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
+import { FORMER_CLIENT } from '../../datapath/dataplane/dataplane.ts';
 import type { ChosenView } from './chosen-view.ts';
+import { NO_HOLDERS } from './names-file.ts';
+import type { VipHolders } from './names-file.ts';
+import { NetworkNames } from './network-names.ts';
+import type { NetworkNamesOptions } from './network-names.ts';
 import { Outages } from './outages.ts';
 import type { CoreService, ServiceRows } from './service-rows.ts';
 
 export interface AttachedNetwork {
   /** The network's index in the data path. */
   readonly index: number;
+  readonly id: string;
   readonly name: string;
   readonly vni: number;
 }
 
-export interface KnownServicesOptions {
-  readonly self: string;
+export interface KnownServicesOptions extends NetworkNamesOptions {
   readonly view: Pick<ChosenView, 'winners' | 'named' | 'endpointWith'> &
     Partial<Pick<ChosenView, 'claimedNames' | 'hasName'>>;
   readonly networks: () => readonly AttachedNetwork[];
   readonly rows: ServiceRows;
   /** The names that held a virtual IP before the daemon restarted. */
-  readonly restored?: (vni: number) => readonly ServiceName[];
+  readonly restored?: (vni: number) => VipHolders;
 }
+
+/** The virtual IPs that a client can use. Until 0.10.0: `also-former` if 0.8.0 has started the client. */
+export type VirtualIpAccess = 'none' | 'subnet' | 'also-former';
 
 /** A client that belongs to a Compose project. */
 export interface ProjectClient {
@@ -50,12 +57,12 @@ export interface VirtualAddress {
   readonly tasks: readonly string[];
 }
 
-interface NetworkState extends BalancedNames {
+interface NetworkState {
   readonly network: AttachedNetwork;
-  readonly source: StableAddresses;
+  readonly names: NetworkNames;
   readonly outages: Outages;
   /** Caches the packet core's rows for each service. */
-  readonly rows: WeakMap<Service, readonly CoreService[]>;
+  readonly rows: WeakMap<BalancedName, readonly CoreService[]>;
 }
 
 const TASKS = 'tasks.';
@@ -69,23 +76,37 @@ export class KnownServices {
   #vips: readonly VirtualAddress[] = [];
 
   constructor(options: KnownServicesOptions) {
-    this.#options = options;
+    const isTaken = (vni: number, ip: string): boolean =>
+      options.isTaken(vni, ip) || this.#vips.some((vip) => vip.vni === vni && vip.ip === ip);
+    this.#options = { ...options, isTaken };
   }
 
   of(vni: number): ReadonlyMap<string, Service> {
-    return this.#known.get(vni)?.services ?? new Map();
+    return this.namesOf(vni)?.services ?? new Map();
   }
 
-  /** The names that hold a virtual IP, including those with one backend or none. */
-  vipHolders(vni: number): ServiceName[] {
-    return this.#known.get(vni)?.source.held() ?? [];
+  /** Undefined unless this host is attached to the network. */
+  namesOf(vni: number): NetworkNames | undefined {
+    return this.#known.get(vni)?.names;
+  }
+
+  /** The services of a network whose records this host only reads. */
+  ofOther({ id, vni }: Pick<AttachedNetwork, 'id' | 'vni'>): ReadonlyMap<string, Service> {
+    const names = new NetworkNames(vni, this.#options, NO_HOLDERS);
+    names.update(monotonicMs(), id);
+    return names.services;
+  }
+
+  /** See `NetworkNames.isOutdated`. */
+  get isOutdated(): boolean {
+    return this.#known.values().some(({ names }) => names.isOutdated);
   }
 
   /** Returns the services without a serving backend. Call it after each `update` too. See outages.ts. */
   noteOutages(isDown: (host: string) => boolean): { network: string; service: string }[] {
-    return [...this.#known.values()].flatMap(({ network, services, outages }) =>
+    return [...this.#known.values()].flatMap(({ network, names, outages }) =>
       outages
-        .update(services, (name) => this.#options.view.named(network.vni, name), isDown)
+        .update(names.services, (name) => this.#options.view.named(network.vni, name), isDown)
         .map((service) => ({ network: network.name, service })),
     );
   }
@@ -104,15 +125,25 @@ export class KnownServices {
       }),
     );
     const all = [...this.#known.values()];
+    const held = all.flatMap((known) => this.#heldRows(known));
+    const { used = [], empty = [] } = Object.groupBy(held, ({ backends }) =>
+      backends.length > 0 ? 'used' : 'empty',
+    );
     rows.update(
       [
         // These rows come first, so that a client never gets a new backend of the common row.
         ...all.flatMap((known) => this.#clientRows(known)),
-        ...all.flatMap((known) => this.#coreServices(known, [...known.services.values(), ...known.former])),
+        ...all.flatMap((known) => this.#formerRows(known)),
+        ...used,
         ...this.#vipRows(),
       ],
-      all.flatMap((known) => this.#coreServices(known, known.spare)),
+      // With such a row, a client is refused at once.
+      empty,
     );
+
+    const now = monotonicMs();
+    for (const [vni, { names }] of before) if (this.namesOf(vni) !== names) names.withdraw(now);
+    for (const { names } of all) names.announce(now);
   }
 
   /**
@@ -144,33 +175,48 @@ export class KnownServices {
    * Gives a client of this host its own row for each virtual IP whose name its project shares with another
    * one. The address stays the same, because the client may have resolved it before the other project came.
    */
-  #clientRows({ network, services, former }: NetworkState): CoreService[] {
-    const { self, view } = this.#options;
+  #clientRows({ network, names }: NetworkState): CoreService[] {
+    const { self, view, formerClients } = this.#options;
     const { vni } = network;
     const local = [...view.winners(vni)].filter(({ owner }) => owner === self);
-    const formerByName = new Map(former.map((service) => [service.name, service]));
+    const formerIps = names.former.size === 0 ? new Set<string>() : formerClients(vni);
 
     return [...Map.groupBy(local, (endpoint) => identify(endpoint).project)].flatMap(([project, clients]) => {
-      const names = project === undefined ? [] : [...(view.claimedNames?.(vni, project) ?? [])];
+      const claimed = project === undefined ? [] : [...(view.claimedNames?.(vni, project) ?? [])];
       const ips = clients.flatMap((client) => client.ips.map(({ ip }) => ip));
 
-      return names.flatMap((name) => {
-        const { addresses = [] } = services.get(name) ?? formerByName.get(name) ?? {};
+      return claimed.flatMap((name) => {
+        if (!names.held.has(name) && !names.former.has(name)) return [];
         const reached = view.named(vni, name, project);
-        if (addresses.length === 0 || isSame(reached, view.named(vni, name))) return [];
-        return this.#rowsOf(network, { addresses, backends: backendsOf(reached) }).flatMap((row) =>
-          ips.filter((ip) => isSameFamily(ip, row.ip)).map((client) => ({ ...row, client })),
-        );
+        if (isSame(reached, view.named(vni, name))) return [];
+
+        const backends = backendsOf(reached);
+        const rowsFor = (
+          users: readonly string[],
+          { addresses = [] }: Partial<BalancedName> = {},
+        ): CoreService[] =>
+          this.#rowsOf(network, { addresses, backends }).flatMap((row) =>
+            users.filter((ip) => isSameFamily(ip, row.ip)).map((client) => ({ ...row, client })),
+          );
+        const formerUsers = ips.filter((ip) => formerIps.has(ip));
+        return [...rowsFor(ips, names.held.get(name)), ...rowsFor(formerUsers, names.former.get(name))];
       });
     });
   }
 
-  #coreServices({ network, rows }: NetworkState, services: readonly Service[]): CoreService[] {
-    return services.flatMap((service) => {
-      const compute = (): CoreService[] => this.#rowsOf(network, service);
+  #heldRows({ network, names, rows }: NetworkState): CoreService[] {
+    return [...names.held.values()].flatMap((held) => {
+      const compute = (): CoreService[] => this.#rowsOf(network, held);
       // These rows are not cached, because they also depend on the addresses of other containers.
-      return mayWait(service.backends) ? compute() : rows.getOrInsertComputed(service, compute);
+      return mayWait(held.backends) ? compute() : rows.getOrInsertComputed(held, compute);
     });
+  }
+
+  /** Until 0.10.0: the rows that only the containers reach that 0.8.0 has started. */
+  #formerRows({ network, names }: NetworkState): CoreService[] {
+    return [...names.former.values()]
+      .flatMap((former) => this.#rowsOf(network, former))
+      .map((row) => ({ ...row, client: FORMER_CLIENT }));
   }
 
   #rowsOf(
@@ -199,14 +245,13 @@ export class KnownServices {
   }
 
   /**
-   * Returns the addresses of a name, or undefined if it does not exist. A client gets a virtual IP only if it
-   * has a route to it: `routedVni` is the VNI whose service prefix the client has a route to. `own` are the
-   * client's addresses if it has this name itself.
+   * Returns the addresses of a name, or undefined if it does not exist. `own` are the client's addresses if
+   * it has this name itself.
    */
   resolve(
     vni: number,
     name: string,
-    routedVni: number | undefined,
+    access: VirtualIpAccess,
     own?: readonly string[],
     client?: ProjectClient,
   ): readonly string[] | undefined {
@@ -215,7 +260,7 @@ export class KnownServices {
     if (self !== undefined && yieldsName(self, name)) return own;
 
     const known = this.#known.get(vni);
-    const service = known?.services.get(name);
+    const service = known?.names.services.get(name);
     const reached = this.named(vni, name, client?.project);
     const isNarrowed = client !== undefined && !isSame(reached, this.named(vni, name));
     // A query for an unknown name is forwarded, and Docker would respond with any local container.
@@ -225,14 +270,23 @@ export class KnownServices {
     if (own !== undefined) return addressesForBackend(own, reached);
     if (isNarrowed && !isService(name, reached)) return endpointAddresses(reached);
 
-    const { addresses } = service;
-    const isInstalled = addresses.every((ip) => {
-      const row = { network: known.network.index, ip, ...ALL_PORTS };
-      const clients = isNarrowed ? client.ips.filter((each) => isSameFamily(each, ip)) : [];
-      const wanted = [row, ...clients.map((each) => ({ ...row, client: each }))];
-      return wanted.every((each) => this.#options.rows.indexOf(each) !== undefined);
-    });
-    if (routedVni === vni && addresses.length > 0 && isInstalled) return addresses;
+    const areInstalled = (addresses: readonly string[], common = ''): boolean =>
+      addresses.length > 0 &&
+      addresses.every((ip) => {
+        const row = { network: known.network.index, ip, ...ALL_PORTS };
+        const clients = isNarrowed ? client.ips.filter((each) => isSameFamily(each, ip)) : [];
+        return [common, ...clients].every(
+          (each) => this.#options.rows.indexOf({ ...row, client: each }) !== undefined,
+        );
+      });
+    if (access !== 'none' && areInstalled(service.addresses)) {
+      known.names.noteResolved(service);
+      return service.addresses;
+    }
+
+    const { addresses: former = [] } = known.names.former.get(name) ?? {};
+    if (access === 'also-former' && service.mode === 'vip' && areInstalled(former, FORMER_CLIENT))
+      return former;
     return backendAddresses(isNarrowed ? backendsOf(reached) : service.backends);
   }
 
@@ -267,10 +321,7 @@ export class KnownServices {
 
   /** The name of the service that has this virtual IP. */
   nameOf(vni: number, ip: string): string | undefined {
-    const known = this.#known.get(vni);
-    for (const services of known ? [known.services, known.former] : [])
-      for (const { name, addresses } of services.values()) if (addresses.includes(ip)) return name;
-    return undefined;
+    return this.namesOf(vni)?.nameAt(ip)?.name;
   }
 
   /** The row indexes of a service in the packet core, one per installed virtual IP. */
@@ -279,10 +330,14 @@ export class KnownServices {
   }
 
   #read(network: AttachedNetwork, before: NetworkState | undefined): NetworkState {
-    const { view, restored } = this.#options;
-    const source = before?.source ?? new StableAddresses(network.vni, view, restored?.(network.vni) ?? []);
-    const outages = before?.outages ?? new Outages();
-    return { network, source, outages, rows: before?.rows ?? new WeakMap(), ...source.read(monotonicMs()) };
+    const { id, vni } = network;
+    const known = before ?? {
+      names: new NetworkNames(vni, this.#options, this.#options.restored?.(vni) ?? NO_HOLDERS),
+      outages: new Outages(),
+      rows: new WeakMap(),
+    };
+    known.names.update(monotonicMs(), id);
+    return { ...known, network };
   }
 }
 

@@ -2,7 +2,6 @@
  * Preserves names and virtual IPs across a restart of the daemon: restores them from the state directory, and
  * keeps the file up to date. Services and mesh ports read their endpoints from `view` and watch `changed`.
  */
-import type { ServiceName } from '../../../proto/services/stable-addresses.ts';
 import { everySeconds } from '../../platform/base/beat.ts';
 import { pauseAfterMs } from '../../platform/base/burst.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
@@ -13,7 +12,8 @@ import type { Unwatch, Watchable } from '../../platform/base/signal.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
 import { ChosenView } from './chosen-view.ts';
 import type { ChosenViewOptions } from './chosen-view.ts';
-import { NamesFile } from './names-file.ts';
+import { NO_HOLDERS, NamesFile } from './names-file.ts';
+import type { VipHolders } from './names-file.ts';
 import { RestoredView } from './restored-view.ts';
 import type { RestoredViewOptions } from './restored-view.ts';
 
@@ -46,7 +46,8 @@ export class NamesCache implements Feature {
   readonly #options: NamesCacheOptions;
   readonly #file: NamesFile;
   readonly #unwatch: Unwatch;
-  #vipHolders: ReadonlyMap<number, ServiceName[]>;
+  readonly #restoredHolders: Map<number, VipHolders>;
+  #vipHolders: ReadonlyMap<number, VipHolders>;
   #isDirty = false;
   #pauseUntilMs = 0;
 
@@ -67,7 +68,8 @@ export class NamesCache implements Feature {
           ? this.stoppedOn.value?.(vni, host)
           : undefined,
     });
-    this.#vipHolders = new Map(restored.map(({ vni, services }) => [vni, services]));
+    this.#vipHolders = new Map(restored.map(({ vni, held, services }) => [vni, { held, services }]));
+    this.#restoredHolders = new Map(this.#vipHolders);
     this.#unwatch = unwatchAll(
       options.namesChanged.watch(() => this.#markChanged()),
       everySeconds(1, () => this.#update()),
@@ -79,13 +81,15 @@ export class NamesCache implements Feature {
     return this.#restored.isAwaitingRecords;
   }
 
-  /** The names that held a virtual IP before the daemon restarted. */
-  restoredVipHolders(vni: number): readonly ServiceName[] {
-    return this.#file.restored.find((network) => network.vni === vni)?.services ?? [];
+  /** The names that held a virtual IP before the daemon restarted. They are outdated at a second call. */
+  restoredVipHolders(vni: number): VipHolders {
+    const holders = this.#restoredHolders.get(vni) ?? NO_HOLDERS;
+    this.#restoredHolders.delete(vni);
+    return holders;
   }
 
   /** Stores the names that hold a virtual IP, by VNI. */
-  saveVipHolders(holders: ReadonlyMap<number, ServiceName[]>): void {
+  saveVipHolders(holders: ReadonlyMap<number, VipHolders>): void {
     this.#vipHolders = holders;
     this.#isDirty = true;
   }
@@ -117,7 +121,7 @@ export class NamesCache implements Feature {
         endpoints: [...this.#restored.winners(vni)].filter(
           ({ owner, name }) => owner !== self && name !== '',
         ),
-        services: this.#vipHolders.get(vni) ?? [],
+        ...(this.#vipHolders.get(vni) ?? NO_HOLDERS),
       })),
       this.view.stored(),
     );

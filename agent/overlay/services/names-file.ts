@@ -36,10 +36,19 @@ const endpointSchema = z.object({
 const networkSchema = z.object({
   vni: z.int(),
   endpoints: z.array(endpointSchema),
-  /** The names that have a virtual IP, with the address families of that IP. */
-  services: z.array(z.object({ name: z.string(), families: z.array(z.literal([4, 6])) })),
+  /** The names that hold virtual IPs. */
+  held: z
+    .array(z.object({ name: z.string(), addresses: textsSchema }))
+    .readonly()
+    .default([]),
+  /** Until 0.10.0: the names that had a virtual IP of 0.8.0, with the address families of that IP. */
+  services: z
+    .array(z.object({ name: z.string(), families: z.array(z.literal([4, 6])).readonly() }))
+    .readonly(),
 });
 export type StoredNetwork = z.infer<typeof networkSchema>;
+export type VipHolders = Pick<StoredNetwork, 'held' | 'services'>;
+export const NO_HOLDERS: VipHolders = { held: [], services: [] };
 
 const copySchema = z.object({ host: z.string(), id: z.string().optional() });
 const keptSchema = copySchema.extend({

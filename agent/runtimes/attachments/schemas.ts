@@ -90,7 +90,7 @@ export const attachmentSchema = z.object({
       gateway: z.string().optional().describe('The default gateway; absent if there is none'),
     }),
   ),
-  routes: z.array(z.string()).describe('On-link routes to the virtual IPs of services'),
+  routes: z.array(z.string()).describe('On-link routes, which only an attachment of 0.8.0 has'),
   dns: z.object({ servers: z.array(z.string()).describe('Empty if the network has no DNS server') }),
   upstream: z.array(z.string()).optional().describe("The DNS servers for outside names, if not the host's"),
   ports: z.array(portSchema).describe('The published ports'),

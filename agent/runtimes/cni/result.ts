@@ -26,8 +26,6 @@ export function resultOf(attachment: Attachment, { cniVersion, prevResult, dns }
     cniVersion,
     interfaces: [...earlierInterfaces, { name, mac, sandbox, ...(cniVersion === '1.1.0' && { mtu }) }],
     ips: [...(prevResult?.ips ?? []), ...ips],
-    // Runtimes read a route without `gw` as a route via the gateway, so the on-link routes of services are
-    // not listed.
     routes: [...(prevResult?.routes ?? []), ...defaultRoutes],
     dns: { ...prevResult?.dns, ...dns, nameservers: dns?.nameservers ?? [...new Set(nameservers)] },
   };

@@ -24,7 +24,7 @@ import {
   gatewayOf,
   gatewayReserves,
 } from '../../tables/gateway';
-import { isServiceAddress } from '../../tables/service';
+import { isServiceAddress, isVirtualRange } from '../../tables/service';
 import { addressHigh, addressLow, findClaim } from '../parse/claim';
 import { Packet, isArpOrIcmpv6, isIcmpv6, sourceMac } from '../parse/packet';
 import { guardSource, reportViolation } from './source';
@@ -48,7 +48,7 @@ export function guardContainer(packet: Packet): u32 {
   }
   if (!isArpOrIcmpv6(packet)) return REASON_NONE;
   reportGatewayClaim(packet);
-  return claimsGateway(packet) || claimsVirtualIp(packet) ? REASON_GUARD_GATEWAY : REASON_NONE;
+  return claimsGateway(packet) || claimsVirtualRange(packet) ? REASON_GUARD_GATEWAY : REASON_NONE;
 }
 
 /** Tells the main thread if an ARP or ICMPv6 frame from a port or a peer claims the gateway address. */
@@ -67,11 +67,16 @@ function guardArp(packet: Packet): u32 {
   return isMismatch ? REASON_ARP_MISMATCH : REASON_NONE;
 }
 
-function claimsVirtualIp(packet: Packet): bool {
+/**
+ * A claim of a virtual IP in the subnet passes, because the source guard allows the port that address. The
+ * control plane then moves the service.
+ */
+function claimsVirtualRange(packet: Packet): bool {
   const claim = findClaim(packet);
-  return (
-    claim != 0 && isServiceAddress(packet.network, addressHigh(packet, claim), addressLow(packet, claim))
-  );
+  if (!claim) return false;
+  const high = addressHigh(packet, claim);
+  const low = addressLow(packet, claim);
+  return isVirtualRange(high, low) && isServiceAddress(packet.network, high, low);
 }
 
 /** True if an ARP or ICMPv6 frame claims an address that is reserved for the core's router. */

@@ -38,6 +38,7 @@ export function answerAsk(owner: Owner, from: string, ask: Ask): Refusal | undef
   const blocks =
     ask.address === undefined
       ? shareFirst(state, free)
+          .flatMap((part) => [space.outsideServices(part), part])
           .flatMap((part) => toGive(owner, part, ask.bits, record))
           .slice(0, 1)
       : space.toGiveAt(free, ask.address, from, ask.bits);

@@ -75,10 +75,13 @@ export class Demand {
     if (now < this.#countedMs + COUNT_MS && available === this.#state.counted) return;
     this.#countedMs = now;
     const blocks = this.#state.forEndpoints();
-    const free = this.#space.count(blocks);
+    const outside = this.#space.outsideServices(blocks);
+    const free = this.#space.count(outside);
     // Announcing only the creator's share keeps requests for the reserve from draining it.
-    const offered = (preferred && this.#space.count(intersect(blocks, [preferred]))) || free;
-    this.#state.setFreeBits(offered > 0n ? offered.toString(2).length - 1 : -1);
+    const offered = (preferred && this.#space.count(intersect(outside, [preferred]))) || free;
+    // A host that has only the service block left is asked last.
+    if (offered > 0n) this.#state.setFreeBits(offered.toString(2).length - 1);
+    else this.#state.setFreeBits(this.#space.count(blocks) > 0n ? 0 : -1);
     const isLow = free * 8n < total(blocks);
     if (!isLow || now < this.#lowUntilMs) return;
     this.#lowUntilMs = now + LOW_PAUSE_MS;

@@ -380,6 +380,7 @@ export class RangePool {
     const { subnet } = this.options;
     const unusable = subnet.bits < 64 ? [] : [{ base: endOf(subnet) - 1n, bits: 0 }];
     const block = shareFirst(this.#state, without(this.#state.forEndpoints(), unusable))
+      .flatMap((part) => [this.space.outsideServices(part), part])
       .flatMap((part) => [without(part, this.#state.inherited), part])
       .map((part) => this.space.largestFree(part, bits))
       .find((each) => each !== undefined && each.bits >= atLeast);

@@ -6,6 +6,8 @@ import { TABLE } from '../interface.ts';
 
 /** The most absent hosts that one host announces. */
 export const ABSENT_HOSTS_MAX = 1_024;
+/** Twice the most virtual IPs that one host claims in a network. */
+export const ADDRESS_CLAIMS_MAX = 16_384;
 
 export const TABLE_LIVE_MAX: ReadonlyMap<number, number> = new Map<number, number>([
   // Only 256 keys of a host are used (keyring/rotation.ts). After a restart, the previous ones remain until
@@ -30,6 +32,10 @@ export const TABLE_LIVE_MAX: ReadonlyMap<number, number> = new Map<number, numbe
   [TABLE.absentHost, ABSENT_HOSTS_MAX],
   // Twice the most networks (networks/configured-encryption.ts).
   [TABLE.configuredEncryption, 8_192],
+  // After a restart, the previous claims remain until the marker (services/address-claims.ts).
+  [TABLE.serviceAddress, ADDRESS_CLAIMS_MAX],
+  // One for each pool of the most networks (agent/overlay/ipam/service-blocks.ts).
+  [TABLE.reservedAddresses, 8_192],
 ]);
 
 /** For our own log. */

@@ -43,6 +43,8 @@ export const TABLE_RIGHTS: Readonly<Record<Table, 'member' | 'granted' | 'admin'
   [TABLE.publicAddresses]: 'member',
   [TABLE.absentHost]: 'admin',
   [TABLE.configuredEncryption]: 'admin',
+  [TABLE.serviceAddress]: 'granted',
+  [TABLE.reservedAddresses]: 'member',
 };
 
 export class Rights implements MemberRights {

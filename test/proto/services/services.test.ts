@@ -4,10 +4,9 @@
  */
 import * as fc from 'fast-check';
 import t from 'tap';
-import { serviceAddress, servicePrefix } from '../../../proto/services/address.ts';
 import { isServing } from '../../../proto/services/backends.ts';
 import { NetworkServices } from '../../../proto/services/services.ts';
-import type { Service } from '../../../proto/services/services.ts';
+import type { SharedName } from '../../../proto/services/services.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
 import { NO_ROLE, encodeEndpoint } from '../../../proto/state/values/endpoint.ts';
 import type { EndpointValue, Health } from '../../../proto/state/values/endpoint.ts';
@@ -37,7 +36,7 @@ const container = (mac: number, name: string, more: Partial<Said> = {}): Said =>
 });
 
 /** What another host makes of these records, which come in this order. */
-function seen(records: readonly Said[]): ReadonlyMap<string, Service> {
+function seen(records: readonly Said[]): ReadonlyMap<string, SharedName> {
   const source = new FakeSource();
   const view = new ForwardingView({ self: 'reader', maxPayload: 1_400 }, source);
   view.setNetworks(0, [{ vni: VNI, network: 0, suppress: true, encrypted: false }]);
@@ -51,42 +50,39 @@ function seen(records: readonly Said[]): ReadonlyMap<string, Service> {
   return services.read();
 }
 
-void t.test(
-  'containers that share an alias form a service with one virtual IP for each family',
-  async (test) => {
-    const services = seen([
-      container(1, 'shop-web-1', { aliases: ['web'] }),
-      container(2, 'shop-web-2', {
-        aliases: ['web'],
-        owner: 'b',
-        ips: ['10.0.0.2', 'fd00::2'],
-        claims: [2, 3].map((sinceMs) => ({ sinceMs, isAssigned: true })),
-      }),
-      container(3, 'db'),
-    ]);
-    test.strictSame(
-      [...services.values()],
-      [
-        {
-          name: 'web',
-          mode: 'vip',
-          addresses: [serviceAddress(VNI, 4, 'web'), serviceAddress(VNI, 6, 'web')],
-          backends: [
-            { container: 'shop-web-1', host: 'a', state: 'running', addresses: ['10.0.0.1'] },
-            { container: 'shop-web-2', host: 'b', state: 'running', addresses: ['10.0.0.2', 'fd00::2'] },
-          ],
-        },
-      ],
-    );
-  },
-);
+void t.test('containers that share an alias form a service', async (test) => {
+  const services = seen([
+    container(1, 'shop-web-1', { aliases: ['web'] }),
+    container(2, 'shop-web-2', {
+      aliases: ['web'],
+      owner: 'b',
+      ips: ['10.0.0.2', 'fd00::2'],
+      claims: [2, 3].map((sinceMs) => ({ sinceMs, isAssigned: true })),
+    }),
+    container(3, 'db'),
+  ]);
+  test.strictSame(
+    [...services.values()],
+    [
+      {
+        name: 'web',
+        mode: 'vip',
+        sinceMs: 1,
+        backends: [
+          { container: 'shop-web-1', host: 'a', state: 'running', addresses: ['10.0.0.1'] },
+          { container: 'shop-web-2', host: 'b', state: 'running', addresses: ['10.0.0.2', 'fd00::2'] },
+        ],
+      },
+    ],
+  );
+});
 
 void t.test('a label makes a single container a service, and can select DNS round robin', async (test) => {
   const role = { ...NO_ROLE, isLabelled: true };
   const labelled = container(1, 'one', { aliases: ['shop', 'web'], role });
   test.strictSame([...seen([labelled]).keys()], ['shop']);
   const dnsrr = { ...labelled, role: { ...role, isRoundRobin: true } };
-  expectMatch(test, seen([dnsrr]).get('shop'), { mode: 'dnsrr', addresses: [] });
+  expectMatch(test, seen([dnsrr]).get('shop'), { mode: 'dnsrr' });
   test.match(seen([dnsrr, container(2, 'old', { aliases: ['shop'] })]).get('shop'), { mode: 'dnsrr' });
 });
 
@@ -112,52 +108,8 @@ void t.test('a backend has the health that its host announces, or is gone with i
   );
 });
 
-void t.test('virtual IPs are stable across versions and lie in their network’s prefix', async (test) => {
-  test.equal(servicePrefix(100, 4), '240.101.0.0/16');
-  test.equal(servicePrefix(0xff_ffff, 6), 'fd8e:6f76:6c64:100:ffff::/80');
-  test.equal(serviceAddress(100, 4, 'web'), '240.101.97.77', 'the same in all versions');
-  await fc.assert(
-    fc.property(fc.nat({ max: 0xff_ffff }), fc.string(), (vni, name) => {
-      const [first, second, ...host] = serviceAddress(vni, 4, name).split('.').map(Number);
-      const isOwn = first! >= 240 && (first! > 240 || second! > 0) && !(first === 255 && second === 255);
-      return isOwn && !['0.0', '255.255'].includes(host.join('.'));
-    }),
-    { seed: testSeed() },
-  );
-});
-
-/** Two names with one address. */
-function twins(): [string, string] {
-  const names = new Map<string, string>();
-  for (let i = 0; ; i++) {
-    const ip = serviceAddress(VNI, 4, `s${i}`);
-    const other = names.get(ip);
-    if (other !== undefined) return [other, `s${i}`];
-    names.set(ip, `s${i}`);
-  }
-}
-
-void t.test('of two services with one address the older one keeps it', async (test) => {
-  const [first, second] = twins();
-  const pair = (name: string, mac: number, sinceMs = 0): Said[] =>
-    [mac, mac + 1].map((each) =>
-      container(each, `c${each}`, { aliases: [name], role: { ...NO_ROLE, sinceMs } }),
-    );
-  for (const [older, newer] of [
-    [first, second],
-    [second, first],
-  ] as const) {
-    const services = seen([...pair(newer, 5), ...pair(older, 1)]);
-    test.strictSame(services.get(older)?.addresses, [serviceAddress(VNI, 4, older)]);
-    test.strictSame(services.get(newer)?.addresses, []);
-    // All its containers were replaced since.
-    test.strictSame(seen([...pair(newer, 5), ...pair(older, 7, 1)]).get(newer)?.addresses, []);
-  }
-});
-
 void t.test('all hosts have the same services, in whatever order the records came', async () => {
-  const [first, second] = twins();
-  const names = fc.constantFrom('web', 'api', first, second);
+  const names = fc.constantFrom('web', 'api', 'db', 'cache');
   const record = fc.record({
     mac: fc.integer({ min: 1, max: 12 }),
     name: names,
@@ -190,7 +142,7 @@ void t.test('all hosts have the same services, in whatever order the records cam
   );
   await fc.assert(
     fc.property(orders, ([all, other, before]) => {
-      const sorted = (services: ReadonlyMap<string, Service>): string =>
+      const sorted = (services: ReadonlyMap<string, SharedName>): string =>
         JSON.stringify([...services.values()].sort((a, b) => (a.name < b.name ? -1 : 1)));
       return sorted(seen(all)) === sorted(seen([...before, ...other]));
     }),

@@ -377,6 +377,7 @@ export const BACKEND_SPARE = 2;
 export const SERVICE_BACKENDS_MAX = 256;
 
 // core-wasm/tables/binding.ts
+export const BINDING_FORMER_RANGE = 2;
 export const BINDING_UNGUARDED = 1;
 
 // core-wasm/tables/connection.ts
@@ -929,4 +930,4 @@ export interface CoreFunctions {
   endBatch: () => void;
 }
 
-export const ABI_HASH = '650b085d113b2612';
+export const ABI_HASH = 'ed674d1c12038efb';

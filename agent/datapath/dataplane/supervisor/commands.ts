@@ -5,6 +5,7 @@
  * the packet thread has made room. Commands always keep their order.
  */
 import {
+  BINDING_FORMER_RANGE,
   BINDING_UNGUARDED,
   COMMAND_HEAD,
   COMMAND_SLOTS,
@@ -55,8 +56,9 @@ export function portCommand(
  */
 export function bindingCommands(port: number, binding: PortBinding | undefined): Command[] {
   if (binding === undefined) return [{ op: OP_BINDING_DEL, port }];
-  const { mac, ips, isOpen } = binding;
-  const flags = isOpen === true ? BINDING_UNGUARDED : 0;
+  const { mac, ips, isOpen, hasFormerRange } = binding;
+  const flags =
+    (isOpen === true ? BINDING_UNGUARDED : 0) | (hasFormerRange === true ? BINDING_FORMER_RANGE : 0);
   return [
     ...ips.map((ip, position): Command => ({ op: OP_BINDING_IP, port, position, ip })),
     { op: OP_BINDING_PUT, flags, port, count: ips.length, mac },

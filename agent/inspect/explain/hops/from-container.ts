@@ -13,7 +13,7 @@ import { egressRouteOf, routedSender, whyNoEgressHost } from '../egress.ts';
 import { withFirewall } from '../firewall.ts';
 import { NOT_TRANSLATED_YET, translationOf, withTranslation } from '../hairpin.ts';
 import { masqueradedAs, ownIps } from '../hosts.ts';
-import { hasAddress, isVirtualIp, ofFamily } from '../networks.ts';
+import { hasAddress, isNeverRouted, ofFamily } from '../networks.ts';
 import { lookUp, withPolicy } from '../policy.ts';
 import { withPreference } from '../preference.ts';
 import { probeFrame } from '../probe-packet.ts';
@@ -186,7 +186,7 @@ async function outcomeOf(
 
   const networks = [sender.network, target.network ?? sender.network];
   const result = await forwarded(context, location, directory, networks, ip, outcome);
-  const service = isVirtualIp(ip) ? directory.serviceAt(ip, sender.network) : undefined;
+  const service = directory.serviceAt(ip, sender.network);
   const isPreferring = service !== undefined && prefersSameHost(service.backends);
   return isPreferring ? withPreference(result, `Service "${service.name}"`) : result;
 }
@@ -204,10 +204,9 @@ function nextHop(context: HopContext, directory: Directory, target: Target): num
   const destination = directory.find(ip).find((each) => each.network === target.network);
   if (destination?.isLost === true) return whyIsolated(target) ?? lost(destination);
 
-  if (isVirtualIp(ip) && !hasAddress(network, ip)) {
-    if (directory.serviceAt(ip, network) !== undefined) return routerMac;
+  if (directory.serviceAt(ip, network) !== undefined) return routerMac;
+  if (target.isService === true || (isNeverRouted(ip) && !hasAddress(network, ip)))
     return whyIsolated(target) ?? causes.unknownAddress(ip, network);
-  }
 
   if (network.hostGateways.includes(ip)) return routerMac;
   if (hasAddress(network, ip))

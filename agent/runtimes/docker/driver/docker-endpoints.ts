@@ -32,8 +32,8 @@ import type { Resolver } from './resolver.ts';
 /** A TAP is named with this prefix and the start of the endpoint's ID, within the limit of 15 characters. */
 const IF_PREFIX = 'ovl';
 const IF_ID_DIGITS = 12;
-/** Docker's types for a route with a next hop, and without one. */
-const [NEXT_HOP, CONNECTED] = [0, 1];
+/** Docker's type for a route with a next hop. */
+const NEXT_HOP = 0;
 
 interface EndpointKey {
   readonly NetworkID: string;
@@ -120,7 +120,7 @@ export class DockerEndpoints {
     );
     await this.#ports.join(endpoint.id, request.Options.ports);
 
-    const { gateways, routes } = config;
+    const { gateways } = config;
     const others = this.list().filter(({ id, netns }) => id !== endpoint.id && netns === request.SandboxKey);
     const attached = others.map((other) => other.network);
     return {
@@ -130,14 +130,11 @@ export class DockerEndpoints {
       },
       Gateway: gateways[4] ?? '',
       GatewayIPv6: gateways[6] ?? '',
-      StaticRoutes: [
-        ...routes.map((Destination) => ({ Destination, RouteType: CONNECTED, NextHop: '' })),
-        ...firstRoutes(config, attached, networks).map(({ to, via }) => ({
-          Destination: to,
-          RouteType: NEXT_HOP,
-          NextHop: via,
-        })),
-      ],
+      StaticRoutes: firstRoutes(config, attached, networks).map(({ to, via }) => ({
+        Destination: to,
+        RouteType: NEXT_HOP,
+        NextHop: via,
+      })),
       // Otherwise Docker gives the container a second interface, on a bridge of its own.
       DisableGatewayService: true,
     };

@@ -52,6 +52,7 @@ async function scene(t: Test, directory: string, mode?: GuardMode, isNetAdmin = 
   const guard = new PortGuard({
     ...host,
     networks: { local: networks, joined: host.joined, egress: new EgressTable() },
+    isVirtual: (_network, ip) => ip.endsWith('.177'),
     isNetAdmin: async ({ id }) => {
       asked.push(id);
       return isNetAdmin;
@@ -95,6 +96,13 @@ void tap.test("the hosts' gateway address is refused, and the fix gives it to th
   await host.refuse({ ip: '10.55.0.1' });
   t.same(host.ips(), ['10.55.0.2', '10.55.0.1']);
   t.same(host.guard.findings(), []);
+});
+
+void tap.test("a service's virtual IP is refused", async (t) => {
+  const host = await scene(t, t.testdir({}));
+  await host.refuse({ ip: '10.55.176.177' });
+  t.same(host.ips(), ['10.55.0.2']);
+  expectMatch(t, host.guard.findings(), [{ what: /a service has it as its virtual IP/ }]);
 });
 
 void tap.test('a free address is taken, announced, and kept over a restart', async (t) => {

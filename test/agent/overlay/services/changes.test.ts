@@ -5,16 +5,16 @@ import { Signal } from '../../../../agent/platform/base/signal.ts';
 import { until } from '../../../../agent/clients/demo/process.ts';
 import { ServicesFeature } from '../../../../agent/overlay/services/feature.ts';
 import { NamesCache } from '../../../../agent/overlay/services/names-cache.ts';
-import { serviceAddress } from '../../../../proto/services/address.ts';
 import { TABLE } from '../../../../proto/state/interface.ts';
 import { encodeEndpoint } from '../../../../proto/state/values/endpoint.ts';
 import { macKey } from '../../../../proto/state/values/mac.ts';
 import { ForwardingView } from '../../../../proto/view/forwarding.ts';
 import { FakeSource } from '../../../proto/view/fake-source.ts';
 import { recordingLog } from '../../recording-log.ts';
+import { LONE_HOST, addressOf } from './lone-host.ts';
 
 const VNI = 100;
-const WEB = serviceAddress(VNI, 4, 'web');
+const WEB = addressOf('web');
 
 function start(test: Test, stateDir: string) {
   const source = new FakeSource();
@@ -36,11 +36,11 @@ function start(test: Test, stateDir: string) {
   const seen = { signals: 0, rows: 0 };
   cache.changed.watch(() => seen.signals++);
   const services = new ServicesFeature({
-    self: 'a',
+    ...LONE_HOST,
     cache,
     addressesChanged: addresses,
     networksChanged: new Signal(),
-    networks: () => [{ index: 3, name: 'blue', vni: VNI, encrypted: false }],
+    networks: () => [{ id: 'blue', index: 3, name: 'blue', vni: VNI }],
     vniOf: (name) => (name === 'blue' ? VNI : undefined),
     others: () => [],
     isDown: () => false,
@@ -79,14 +79,14 @@ void t.test('only named endpoints are signalled, and they survive a restart', as
   first.receive(1, '10.0.0.1', 'c1');
   first.receive(2, '10.0.0.2', 'c2');
   test.equal(first.seen.signals, 2);
-  await until('web is a service', 10_000, () => first.services.resolve('blue', 'web', VNI)?.[0] === WEB);
+  await until('web is a service', 10_000, () => first.services.resolve('blue', 'web', 'subnet')?.[0] === WEB);
   await first.close();
 
   const second = start(test, stateDir);
-  test.strictSame(second.services.resolve('blue', 'web', VNI), [WEB]);
+  test.strictSame(second.services.resolve('blue', 'web', 'subnet'), [WEB]);
   second.receive(7, '10.0.0.2');
   await until('a MAC without a name replaces a restored endpoint', 10_000, () => second.seen.signals === 1);
-  test.strictSame(second.services.resolve('blue', 'c2', VNI), undefined);
+  test.strictSame(second.services.resolve('blue', 'c2', 'subnet'), undefined);
 });
 
 void t.test('a backend of a Swarm service needs no name', async (test) => {

@@ -14,7 +14,6 @@ import { NamesFile } from '../../../../agent/overlay/services/names-file.ts';
 import { ServiceRows } from '../../../../agent/overlay/services/service-rows.ts';
 import type { Finding } from '../../../../agent/platform/base/findings/finding.ts';
 import { encodeNames, readNames } from '../../../../proto/policy/names-record.ts';
-import { serviceAddress } from '../../../../proto/services/address.ts';
 import { identify } from '../../../../proto/services/containers.ts';
 import { TABLE } from '../../../../proto/state/interface.ts';
 import { NO_ROLE, encodeEndpoint } from '../../../../proto/state/values/endpoint.ts';
@@ -26,6 +25,7 @@ import { expectMatch } from '../../../match.ts';
 import { FakeSource } from '../../../proto/view/fake-source.ts';
 import { recordingLog } from '../../recording-log.ts';
 import { BLUE, MESH } from './mesh-sources.ts';
+import { LONE_HOST, addressOf } from './lone-host.ts';
 
 interface Given extends Partial<ServiceRole> {
   readonly held?: boolean;
@@ -35,7 +35,7 @@ interface Given extends Partial<ServiceRole> {
 }
 
 const VNI = BLUE.vni;
-const DB = serviceAddress(VNI, 4, 'db');
+const DB = addressOf('db');
 const LABELLED = { isLabelled: true };
 const HOUR = 3_600;
 
@@ -75,7 +75,7 @@ class Scene {
       apply: (changes: readonly TableChange[]) => changes.forEach((each) => this.#apply(each)),
     };
     const rows = new ServiceRows({ dataplane, firstIndex: 0, servicesMax: 100, backendsMax: 100 });
-    this.known = new KnownServices({ self: 'a', view: this.chosen, networks: () => [BLUE], rows });
+    this.known = new KnownServices({ ...LONE_HOST, view: this.chosen, networks: () => [BLUE], rows });
   }
 
   /** `names` are the container's name and its aliases. */
@@ -124,7 +124,7 @@ class Scene {
     const { project } = endpoint ? identify(endpoint) : {};
     const ips = client === undefined ? [] : [ipOf(client)];
     const own = endpoint && this.#view.named(VNI, name).includes(endpoint) ? ips : undefined;
-    return this.known.resolve(VNI, name, VNI, own, project === undefined ? undefined : { project, ips });
+    return this.known.resolve(VNI, name, 'subnet', own, project === undefined ? undefined : { project, ips });
   }
 
   /** The containers that get a client's new connections to a virtual IP. */
@@ -137,7 +137,7 @@ class Scene {
   /** The containers that a client reaches after a new DNS query. */
   reached(name: string, client?: number): number[] {
     const ips = this.resolve(name, client) ?? [];
-    return ips[0]?.startsWith('10.') === false ? this.behind(ips[0], client) : numbersOf(ips);
+    return ips[0]?.startsWith('10.0.0.') === false ? this.behind(ips[0], client) : numbersOf(ips);
   }
 
   /** Undefined if the mesh port is closed. */

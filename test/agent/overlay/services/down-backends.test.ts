@@ -15,6 +15,7 @@ import { ForwardingView } from '../../../../proto/view/forwarding.ts';
 import { expectMatch } from '../../../match.ts';
 import { FakeSource } from '../../../proto/view/fake-source.ts';
 import { BLUE, MESH } from './mesh-sources.ts';
+import { LONE_HOST } from './lone-host.ts';
 
 interface Container {
   readonly isDown?: boolean;
@@ -33,7 +34,7 @@ class Scene {
   /** The addresses of the core's backend rows that get new connections, by index. */
   readonly #active = new Map<number, string>();
   readonly #known = new KnownServices({
-    self: 'a',
+    ...LONE_HOST,
     view: this.view,
     networks: () => [BLUE],
     rows: new ServiceRows({

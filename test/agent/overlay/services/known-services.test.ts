@@ -7,16 +7,16 @@ import { encodeRow } from '../../../../agent/datapath/dataplane/supervisor/rows.
 import { loadCore } from '../../../../agent/datapath/dataplane/shared/core.ts';
 import type { TableChange } from '../../../../agent/datapath/dataplane/dataplane.ts';
 import { EventRing } from '../../../../agent/datapath/dataplane/supervisor/events.ts';
-import { serviceAddress } from '../../../../proto/services/address.ts';
 import { TABLE } from '../../../../proto/state/interface.ts';
 import { NO_ROLE, encodeEndpoint } from '../../../../proto/state/values/endpoint.ts';
 import type { ServiceRole } from '../../../../proto/state/values/endpoint.ts';
 import { macKey } from '../../../../proto/state/values/mac.ts';
 import { ForwardingView } from '../../../../proto/view/forwarding.ts';
 import { FakeSource } from '../../../proto/view/fake-source.ts';
+import { LONE_HOST, addressOf } from './lone-host.ts';
 
 const VNI = 100;
-const WEB = serviceAddress(VNI, 4, 'web');
+const WEB = addressOf('web');
 
 interface Scene {
   readonly known: KnownServices;
@@ -36,8 +36,8 @@ function scene(servicesMax = 10): Scene {
     ops.push(...changes.map(({ op }) => op));
   };
   const rows = new ServiceRows({ dataplane: { apply }, firstIndex: 0, servicesMax, backendsMax: 100 });
-  const networks = [{ index: 3, name: 'blue', vni: VNI, encrypted: false }];
-  const known = new KnownServices({ self: 'a', view, networks: () => networks, rows });
+  const networks = [{ id: 'blue', index: 3, name: 'blue', vni: VNI }];
+  const known = new KnownServices({ ...LONE_HOST, view, networks: () => networks, rows });
   return {
     known,
     say(last, role = {}, isGone = false) {
@@ -68,23 +68,23 @@ function scene(servicesMax = 10): Scene {
 void t.test('a name of one gives its address, a name of several that of the service', async (test) => {
   const { known, say, remove, reported } = scene();
   say(1);
-  test.strictSame(known.resolve(VNI, 'web', VNI), ['10.0.0.1']);
-  test.strictSame(reported(), ['service-put', 'backend-put'], 'the virtual IP works with one backend');
+  test.strictSame(known.resolve(VNI, 'web', 'subnet'), ['10.0.0.1']);
+  test.strictSame(reported(), [], 'a name that has never been a service has no virtual IP');
   say(2);
-  test.strictSame(known.resolve(VNI, 'web', VNI), [WEB]);
-  test.strictSame(known.resolve(VNI, 'c2', VNI), ['10.0.0.2']);
-  test.strictSame(known.resolve(VNI, 'tasks.web', VNI), ['10.0.0.1', '10.0.0.2']);
-  test.equal(known.resolve(VNI, 'tasks.nobody', VNI), undefined);
-  test.strictSame(reported(), ['backend-put']);
+  test.strictSame(known.resolve(VNI, 'web', 'subnet'), [WEB]);
+  test.strictSame(known.resolve(VNI, 'c2', 'subnet'), ['10.0.0.2']);
+  test.strictSame(known.resolve(VNI, 'tasks.web', 'subnet'), ['10.0.0.1', '10.0.0.2']);
+  test.equal(known.resolve(VNI, 'tasks.nobody', 'subnet'), undefined);
+  test.strictSame(reported(), ['service-put', 'backend-put', 'backend-put']);
 
   remove(1);
-  test.strictSame(known.resolve(VNI, 'web', VNI), ['10.0.0.2']);
+  test.strictSame(known.resolve(VNI, 'web', 'subnet'), ['10.0.0.2']);
   test.strictSame(reported(), ['backend-del'], 'who is connected to the service stays so');
   say(3);
   test.strictSame(reported(), ['backend-put']);
   remove(2);
   remove(3);
-  test.strictSame(reported(), ['backend-del', 'service-del']);
+  test.strictSame(reported(), ['backend-del', 'backend-del'], 'the row stays, and refuses clients');
 });
 
 void t.test('where the service cannot be reached, its name gives those who serve', async (test) => {
@@ -94,25 +94,24 @@ void t.test('where the service cannot be reached, its name gives those who serve
   say(3, { health: 'draining' });
   say(4);
   say(5, {}, true);
-  for (const reaches of [undefined, VNI + 1])
-    test.strictSame(known.resolve(VNI, 'web', reaches), ['10.0.0.2', '10.0.0.4'], `a route to ${reaches}`);
-  test.strictSame(known.resolve(VNI, 'web', VNI), [WEB]);
+  test.strictSame(known.resolve(VNI, 'web', 'none'), ['10.0.0.2', '10.0.0.4']);
+  test.strictSame(known.resolve(VNI, 'web', 'subnet'), [WEB]);
   say(2, { health: 'starting' });
   say(4, { health: 'draining' });
-  test.strictSame(known.resolve(VNI, 'web', undefined)?.length, 4, 'if none does, whoever is there');
+  test.strictSame(known.resolve(VNI, 'web', 'none')?.length, 4, 'if none does, whoever is there');
   say(4, { isRoundRobin: true });
-  test.strictSame(known.resolve(VNI, 'web', VNI), ['10.0.0.4'], 'by the wish of its label');
+  test.strictSame(known.resolve(VNI, 'web', 'subnet'), ['10.0.0.4'], 'by the wish of its label');
   const full = scene(0);
   full.say(1);
   full.say(2);
-  test.strictSame(full.known.resolve(VNI, 'web', VNI), ['10.0.0.1', '10.0.0.2'], 'no room for it');
+  test.strictSame(full.known.resolve(VNI, 'web', 'subnet'), ['10.0.0.1', '10.0.0.2'], 'no room for it');
 });
 
 void t.test('a backend gets the addresses of the containers of its own service', async (test) => {
   const { known, say } = scene();
   const askedBy = (last: number): string | undefined =>
     known
-      .resolve(VNI, 'web', VNI, [`10.0.0.${last}`])
+      .resolve(VNI, 'web', 'subnet', [`10.0.0.${last}`])
       ?.join(' ')
       .replaceAll('10.0.0.', '');
   say(1, { health: 'starting' });
@@ -128,7 +127,7 @@ void t.test('a backend gets the addresses of the containers of its own service',
   test.equal(askedBy(3), '3 2', 'a serving one avoids those that an update replaces');
   test.equal(askedBy(6), '6 1 2 3');
   test.equal(askedBy(4), '4 1 2 3 6');
-  test.strictSame(known.resolve(VNI, 'web', VNI), [WEB], 'other clients get the virtual IP');
+  test.strictSame(known.resolve(VNI, 'web', 'subnet'), [WEB], 'other clients get the virtual IP');
 });
 
 void t.test('a thousand services and ten thousand backends, in a real core', async (test) => {
@@ -151,8 +150,8 @@ void t.test('a thousand services and ten thousand backends, in a real core', asy
   changes = 0;
   const dataplane = { apply };
   const rows = new ServiceRows({ dataplane, firstIndex: 0, servicesMax: 8_192, backendsMax: 32_768 });
-  const networks = [{ index: 3, name: 'blue', vni: VNI, encrypted: false }];
-  const known = new KnownServices({ self: 'a', view, networks: () => networks, rows });
+  const networks = [{ id: 'blue', index: 3, name: 'blue', vni: VNI }];
+  const known = new KnownServices({ ...LONE_HOST, view, networks: () => networks, rows });
   const say = (i: number, health: 'running' | 'draining' = 'running'): void => {
     const value = {
       mobility: 0,
@@ -167,9 +166,8 @@ void t.test('a thousand services and ten thousand backends, in a real core', asy
   };
   for (let i = 0; i < 10_000; i++) say(i);
   known.update();
-  const twins = [...known.of(VNI).values()].filter(({ addresses }) => addresses.length === 0).length;
-  test.ok(twins < 20, `${twins} of 1,000 have another one's address`);
-  test.equal(changes, 11 * (1_000 - twins));
+  test.equal(new Set([...known.of(VNI).values()].flatMap(({ addresses }) => addresses)).size, 1_000);
+  test.equal(changes, 11 * 1_000);
   changes = 0;
   say(1, 'draining');
   const began = performance.now();

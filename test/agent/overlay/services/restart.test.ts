@@ -3,11 +3,11 @@ import t from 'tap';
 import { meshPorts } from '../../../../agent/overlay/ports/mesh-ports.ts';
 import { KnownServices } from '../../../../agent/overlay/services/known-services.ts';
 import { NamesFile } from '../../../../agent/overlay/services/names-file.ts';
+import { NO_HOLDERS } from '../../../../agent/overlay/services/names-file.ts';
 import type { StoredNetwork } from '../../../../agent/overlay/services/names-file.ts';
 import { RestoredView } from '../../../../agent/overlay/services/restored-view.ts';
 import { ServiceRows } from '../../../../agent/overlay/services/service-rows.ts';
 import type { TableChange } from '../../../../agent/datapath/dataplane/dataplane.ts';
-import { serviceAddress } from '../../../../proto/services/address.ts';
 import { TABLE } from '../../../../proto/state/interface.ts';
 import { DEAD_HOLD_MS } from '../../../../proto/state/replica/options.ts';
 import { NO_ROLE, encodeEndpoint } from '../../../../proto/state/values/endpoint.ts';
@@ -16,9 +16,10 @@ import { ForwardingView } from '../../../../proto/view/forwarding.ts';
 import { expectMatch } from '../../../match.ts';
 import { FakeSource } from '../../../proto/view/fake-source.ts';
 import { recordingLog } from '../../recording-log.ts';
+import { LONE_HOST, addressOf } from './lone-host.ts';
 
 const VNI = 100;
-const WEB = serviceAddress(VNI, 4, 'web');
+const WEB = addressOf('web');
 
 /** Host `a`, with what its last run has stored. */
 class Run {
@@ -51,11 +52,11 @@ class Run {
       }
     };
     this.#known = new KnownServices({
-      self: 'a',
+      ...LONE_HOST,
       view: this.#restored,
-      networks: () => [{ index: 3, name: 'blue', vni: VNI, encrypted: false }],
+      networks: () => [{ id: 'blue', index: 3, name: 'blue', vni: VNI }],
       rows: new ServiceRows({ dataplane: { apply }, firstIndex: 0, servicesMax: 10, backendsMax: 100 }),
-      restored: () => restored[0]?.services ?? [],
+      restored: () => restored[0] ?? NO_HOLDERS,
     });
     this.#known.update();
   }
@@ -93,11 +94,11 @@ class Run {
   }
 
   resolve(name: string): readonly string[] | undefined {
-    return this.#known.resolve(VNI, name, VNI);
+    return this.#known.resolve(VNI, name, 'subnet');
   }
 
   stored(): StoredNetwork[] {
-    return [{ vni: VNI, endpoints: [...this.#restored.winners(VNI)], services: this.#known.vipHolders(VNI) }];
+    return [{ vni: VNI, endpoints: [...this.#restored.winners(VNI)], ...this.#known.namesOf(VNI)!.stored() }];
   }
 }
 

@@ -1,21 +1,22 @@
 /** Where a virtual IP leads while containers come and go, and daemons restart. */
 import t from 'tap';
+import { FORMER_CLIENT } from '../../../../agent/datapath/dataplane/dataplane.ts';
 import type { TableChange } from '../../../../agent/datapath/dataplane/dataplane.ts';
 import { KnownServices } from '../../../../agent/overlay/services/known-services.ts';
+import { NO_HOLDERS } from '../../../../agent/overlay/services/names-file.ts';
+import type { VipHolders } from '../../../../agent/overlay/services/names-file.ts';
 import { ServiceRows } from '../../../../agent/overlay/services/service-rows.ts';
-import { serviceAddress } from '../../../../proto/services/address.ts';
 import { HOLD_MS, StableAddresses } from '../../../../proto/services/stable-addresses.ts';
-import type { ServiceName } from '../../../../proto/services/stable-addresses.ts';
 import { TABLE } from '../../../../proto/state/interface.ts';
 import { NO_ROLE, encodeEndpoint } from '../../../../proto/state/values/endpoint.ts';
 import { macKey } from '../../../../proto/state/values/mac.ts';
 import { ForwardingView } from '../../../../proto/view/forwarding.ts';
 import { FakeSource } from '../../../proto/view/fake-source.ts';
+import { LONE_HOST, addressOf } from './lone-host.ts';
 
 const VNI = 100;
-const addressOf = (name: string): string => serviceAddress(VNI, 4, name);
 
-/** Two names with the same virtual IP. */
+/** Two names with the same first candidate. */
 function collidingNames(): [string, string] {
   const names = new Map<string, string>();
   for (let number = 0; ; number++) {
@@ -32,21 +33,27 @@ const [WEB, TWIN] = collidingNames();
 class Run {
   readonly known: KnownServices;
   readonly rows: ServiceRows;
+  readonly formerClients: Set<string>;
   readonly #source = new FakeSource();
   readonly view = new ForwardingView({ self: 'a', maxPayload: 1_400 }, this.#source);
-  readonly #table = new Map<number, { ip: string; members: Map<number, string> }>();
+  readonly #table = new Map<
+    number,
+    { ip: string; client?: string | undefined; members: Map<number, string> }
+  >();
 
-  constructor(restored: readonly ServiceName[] = [], servicesMax = 10) {
+  constructor(restored = NO_HOLDERS, servicesMax = 10, formerClients: string[] = []) {
+    this.formerClients = new Set(formerClients);
     this.view.setNetworks(0, [{ vni: VNI, network: 3, suppress: true, encrypted: false }]);
     const apply = (changes: readonly TableChange[]): void => changes.forEach((change) => this.#apply(change));
     this.rows = new ServiceRows({ dataplane: { apply }, firstIndex: 0, servicesMax, backendsMax: 100 });
-    const networks = [{ index: 3, name: 'blue', vni: VNI, encrypted: false }];
+    const networks = [{ id: 'blue', index: 3, name: 'blue', vni: VNI }];
     this.known = new KnownServices({
-      self: 'a',
+      ...LONE_HOST,
       view: this.view,
       networks: () => networks,
       rows: this.rows,
       restored: () => restored,
+      formerClients: () => this.formerClients,
     });
     this.known.update();
   }
@@ -81,8 +88,17 @@ class Run {
     return Array.from(row?.members.values() ?? [], (ip) => Number(ip.split('.')[3])).sort((a, b) => a - b);
   }
 
+  clientsOf(ip: string): (string | undefined)[] {
+    return [...this.#table.values()].filter((row) => row.ip === ip).map(({ client }) => client);
+  }
+
+  stored(): VipHolders {
+    return this.known.namesOf(VNI)!.stored();
+  }
+
   #apply(change: TableChange): void {
-    if (change.op === 'service-put') this.#table.set(change.service, { ip: change.ip, members: new Map() });
+    if (change.op === 'service-put')
+      this.#table.set(change.service, { ip: change.ip, client: change.client, members: new Map() });
     if (change.op === 'service-del') this.#table.delete(change.service);
     if (change.op === 'backend-put') this.#table.get(change.service)?.members.set(change.backend, change.ip);
     if (change.op === 'backend-del') this.#table.get(change.service)?.members.delete(change.backend);
@@ -100,7 +116,7 @@ void t.test(
       run.start(WEB, [1, 2], options);
       run.remove(1, 2);
       test.strictSame(run.behind(name), []);
-      const restarted = new Run(run.known.vipHolders(VNI));
+      const restarted = new Run(run.stored());
       for (const each of [run, restarted]) {
         each.start(WEB, [3], options);
         test.strictSame(each.behind(name), [3], name);
@@ -109,53 +125,62 @@ void t.test(
   },
 );
 
-void t.test('it also works on a host that has never seen two backends', async (test) => {
+void t.test('a name that has never been a service has no virtual IP', async (test) => {
   const run = new Run();
   run.start(WEB, [1]);
-  test.strictSame(run.behind(WEB), [1]);
-  test.strictSame([...run.known.of(VNI).keys()], [], 'the alias is not listed as a service');
-  run.start(TWIN, [2]);
-  test.strictSame(run.behind(WEB), [], 'unless the address could mean either of two names');
-  run.start('0123456789ab', [3]);
-  test.strictSame(run.behind('0123456789ab'), [], 'short container IDs take no room');
+  test.strictSame(run.behind(WEB), []);
 });
 
-void t.test('aliases of one container give their room to services', async (test) => {
-  const run = new Run([], 2);
-  for (const number of [1, 2, 3]) run.start(`alias${number}`, [number]);
+void t.test('a name without containers gives its row to services', async (test) => {
+  const run = new Run(NO_HOLDERS, 1);
+  run.start('old', [1, 2]);
+  run.remove(1, 2);
   run.start(WEB, [4, 5]);
-  test.strictSame([run.behind(WEB), run.behind('alias1'), run.behind('alias2')], [[4, 5], [1], []]);
-  test.match(run.rows.refused, { services: 0, backends: 0 });
+  test.strictSame(run.behind(WEB), [4, 5]);
+  test.strictSame(run.rows.refused, { services: 0, backends: 0 });
 });
 
-void t.test('a service keeps its virtual IP against another name with the same one', async (test) => {
+void t.test('a service keeps its virtual IP against another name with the same hash', async (test) => {
   const run = new Run();
   run.start(WEB, [10, 11]);
   run.start(TWIN, [1, 2]);
   test.strictSame(run.behind(WEB), [10, 11], 'although the other has older containers');
-  test.strictSame(run.known.resolve(VNI, TWIN, VNI), ['10.0.0.1', '10.0.0.2']);
+  test.strictSame(run.known.resolve(VNI, TWIN, 'subnet'), [addressOf(TWIN, 1)]);
   run.remove(10, 11);
-  const restarted = new Run(run.known.vipHolders(VNI));
+  const restarted = new Run(run.stored());
   restarted.start(TWIN, [1, 2]);
   for (const each of [run, restarted]) {
     test.strictSame(each.behind(WEB), [], 'its clients never reach the other service');
+    test.strictSame(each.known.resolve(VNI, TWIN, 'subnet'), [addressOf(TWIN, 1)]);
     each.start(WEB, [12]);
     test.strictSame(each.behind(WEB), [12]);
   }
   run.start(WEB, [13], { isRoundRobin: true });
-  test.strictSame(run.behind(TWIN), [1, 2], 'round-robin DNS releases the address');
+  test.strictSame([...run.known.namesOf(VNI)!.held.keys()], [TWIN], 'round-robin DNS releases the address');
 });
 
 void t.test('the hold ends an hour after the last container', async (test) => {
   const run = new Run();
-  const addresses = new StableAddresses(VNI, run.view, [{ name: WEB, families: [4] }]);
-  const twinAt = (now: number): readonly string[] | undefined =>
-    addresses.read(now).services.get(TWIN)?.addresses;
+  const addresses = new StableAddresses(VNI, run.view, [{ name: WEB, addresses: [addressOf(WEB)] }]);
+  const situation = { spaces: LONE_HOST.spacesOf(), isTaken: () => false, claims: [], isComplete: true };
+  const heldAt = (now: number): string[] => [...addresses.read(now, situation).held.keys()];
   run.start(WEB, [10]);
-  run.start(TWIN, [1, 2]);
-  test.strictSame([twinAt(0), twinAt(5 * HOLD_MS)], [[], []]);
+  test.strictSame([heldAt(0), heldAt(5 * HOLD_MS)], [[WEB], [WEB]]);
   run.remove(10);
-  test.strictSame([twinAt(7 * HOLD_MS), twinAt(8 * HOLD_MS - 1)], [[], []]);
-  test.strictSame(twinAt(8 * HOLD_MS), [addressOf(TWIN)]);
-  test.strictSame(addresses.held(), [{ name: TWIN, families: [4] }]);
+  test.strictSame([heldAt(7 * HOLD_MS), heldAt(8 * HOLD_MS - 1)], [[WEB], [WEB]]);
+  test.strictSame(heldAt(8 * HOLD_MS), []);
+});
+
+void t.test('the virtual IPs of 0.8.0 last as long as a container from that time', async (test) => {
+  const run = new Run({ held: [], services: [{ name: 'web', families: [4] }] }, 10, ['10.0.0.50']);
+  run.start('web', [1, 2]);
+  test.strictSame(run.clientsOf('240.101.97.77'), [FORMER_CLIENT], 'no other container reaches them');
+  test.strictSame(run.known.resolve(VNI, 'web', 'also-former'), [addressOf('web')]);
+  test.equal(run.known.reverse(VNI, '240.101.97.77'), 'web');
+  test.strictSame(run.stored().services, [{ name: 'web', families: [4] }]);
+
+  run.formerClients.clear();
+  run.known.update();
+  test.strictSame(run.clientsOf('240.101.97.77'), []);
+  test.strictSame(run.stored().services, []);
 });

@@ -61,6 +61,7 @@ import {
   USES,
 } from './fake-data.ts';
 import type { NotReady } from '../../../../agent/cluster/gossip/readiness.ts';
+import { LONE_HOST } from '../../overlay/services/lone-host.ts';
 
 export interface FakeView extends StatusReaders, MembershipCommands, FakeNetworks, FakeKeys {
   notReadyBy: NotReady | undefined;
@@ -120,10 +121,10 @@ export function routesOf(view: FakeView, flows = fakeFlows([])): Route[] {
       view.dockerRange(name, size, family),
   };
   const services = new ServicesFeature({
-    self: 'a',
+    ...LONE_HOST,
     cache: {
       changed: new Signal(),
-      restoredVipHolders: () => [],
+      restoredVipHolders: () => ({ held: [], services: [] }),
       saveVipHolders: () => undefined,
       view: {
         winners: () => NAMED,
@@ -135,7 +136,7 @@ export function routesOf(view: FakeView, flows = fakeFlows([])): Route[] {
     isDown: () => false,
     addressesChanged: new Signal(),
     networksChanged: new Signal(),
-    networks: () => [{ name: 'overlay', vni: 1, index: 0, encrypted: false }],
+    networks: () => [{ id: 'overlay', name: 'overlay', vni: 1, index: 0 }],
     vniOf: (name) => (name === 'overlay' ? 1 : undefined),
     others: () => [],
     publishedServices: () => [],

@@ -46,7 +46,8 @@ rootTest('DNS follows the endpoints', testbedProblem()?.message ?? missing(['dig
     self: 'h1',
     rights: { isWorker: () => false, mayUseNetwork: () => true },
     services: {
-      resolve: (_network, name, vni) => (name === 'db' ? [vni === 7 ? '240.8.0.1' : '10.0.0.2'] : undefined),
+      resolve: (_network, name, access) =>
+        name === 'db' ? [access !== 'none' ? '10.0.0.130' : '10.0.0.2'] : undefined,
       isClaimed: () => false,
       reverse: () => undefined,
       endpoints: () => [],
@@ -87,8 +88,8 @@ rootTest('DNS follows the endpoints', testbedProblem()?.message ?? missing(['dig
       'no upstream resolver',
     );
   }
-  await change({ servicesVni: 7 });
-  t.equal(await dig('db'), '240.8.0.1', "the lookup uses the endpoint's route to virtual IPs");
+  await change({ link: { tap: 'tap9' } });
+  t.equal(await dig('db'), '10.0.0.130', 'an endpoint with its own TAP gets virtual IPs');
   await change({ dns: { intercept: INTERCEPT, upstream: client.ipv4 } });
   t.equal(await dig('www.example'), '192.0.2.1', 'other names go to the upstream resolver');
   await change({ netns: undefined });
@@ -99,7 +100,7 @@ rootTest('DNS follows the endpoints', testbedProblem()?.message ?? missing(['dig
   const searchOrder = [{ name: 'shop', overlay: 'blue', endpoint: 'e' }];
   const container = { id: 'c', hasOtherNetworks: false, resolverGeneration: 1, searchOrder };
   await change({ workload: { name: 'web', container } });
-  t.equal(await dig('db.shop', DOCKER_DNS.intercept), '240.8.0.1', "Docker's search order applies");
+  t.equal(await dig('db.shop', DOCKER_DNS.intercept), '10.0.0.130', "Docker's search order applies");
   const rules = async (): Promise<string> =>
     (await client.exec(['nft', '--handle', 'list', 'ruleset'])).stdout;
   const before = await rules();

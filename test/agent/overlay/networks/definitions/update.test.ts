@@ -96,6 +96,7 @@ void t.test('the guard follows on the ports of running containers', async (test)
     ...host,
     networks: { local: networks, joined, egress: new EgressTable() },
     log,
+    isVirtual: () => false,
     isNetAdmin: async () => false,
   });
   test.teardown(() => guard.close());
