@@ -174,7 +174,7 @@ dockerTest('services stay while containers come and go', async (t) => {
       async () => Object.keys(await statesOn(hosts, 0, 'api')).length === 2,
     );
     const address = await resolve(client, 'api');
-    sub.match(address, /^2[45]\d\.\d+\.\d+\.\d+$/);
+    sub.match(address, /^10\.56\.(17[6-9]|18\d|19[01])\.\d+$/);
     const asked = connect(client, address, 20);
     await until('both answer', 20_000, () => Object.keys(soFar(asked).answers).length === 2);
     sub.strictSame((await settled(asked)).failed, {});

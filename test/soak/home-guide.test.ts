@@ -319,7 +319,7 @@ async function connectPhone(t: Test, home: SystemdHost, phone: Host, serverIp: s
     home,
     'docker run -d --network web -l overlayd.service=shop -v "$PWD/site:/etc/nginx/conf.d:ro" nginx',
   );
-  await open('shop.web', /^2[45]\d\.\S+\nHello, 10\.80\./);
+  await open('shop.web', /^10\.80\.(8|9|10|11)\.\d+\nHello, 10\.80\./);
   await open('tasks.shop.web', /^10\.80\.\S+\nHello, 10\.80\./);
 }
 

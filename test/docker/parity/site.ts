@@ -52,7 +52,8 @@ export interface ContainerOptions {
 const QUERIES = 10;
 const REQUESTS = 20;
 const ADDRESS = /\b\d+\.\d+\.\d+\.\d+\b|\bfd[0-9a-f]{2}:[0-9a-f:]+/g;
-const VIRTUAL_IP = /^(2[45]\d\.|fd8e:6f76:6c64:)/;
+/** The service blocks of the subnets that `network` chooses. */
+const VIRTUAL_IP = /^(10\.\d+\.(17[6-9]|18\d|19[01])\.|fd50:\d+::bfff:)/;
 
 let networksMade = 0;
 
@@ -133,8 +134,9 @@ export class Site {
 
   /** Replaces the addresses and network names in a text with their labels. */
   plain(text: string): string {
-    const labelled = text.replaceAll(ADDRESS, (address) =>
-      VIRTUAL_IP.test(address) ? 'virtual IP' : (this.#labels.get(address) ?? address),
+    const labelled = text.replaceAll(
+      ADDRESS,
+      (address) => this.#labels.get(address) ?? (VIRTUAL_IP.test(address) ? 'virtual IP' : address),
     );
     return this.#networks.reduce((result, { label, name }) => result.replaceAll(name, label), labelled);
   }

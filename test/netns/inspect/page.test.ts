@@ -243,7 +243,7 @@ netnsTest('names are text, and a page for every width', ['chromium'], async (t) 
     t.ok(await fits(tab), `${width} px`);
   }
   const linesOfAddress = `(() => {
-    const text = [...document.querySelectorAll('#services td')].find((cell) => /^240\\./.test(cell.textContent)).firstChild;
+    const text = [...document.querySelectorAll('#services td')].find((cell) => /^10\\.\\d+\\.1[789]\\d\\./.test(cell.textContent)).firstChild;
     const range = new Range();
     range.setStart(text, 0);
     range.setEnd(text, /^[\\d.]+/.exec(text.data)[0].length);

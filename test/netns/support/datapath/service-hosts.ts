@@ -11,7 +11,7 @@ const NETWORK = 0;
 const [ROUTER, HOST_MAC] = ['02:4f:56:00:00:01', '02:4f:56:00:00:02'];
 export const [HERE, THERE] = ['169.254.77.2', '169.254.77.1'];
 export const [GATEWAY, GATEWAY6] = ['10.42.0.1', 'fd42::1'];
-export const [VIP, VIP6, PUBLISHED] = ['240.7.0.9', 'fd8e:6f76:6c64:1:7::9', '240.0.0.1'];
+export const [VIP, VIP6, PUBLISHED] = ['10.42.176.9', 'fd42::bfff:ffff:ffff:f009', '240.0.0.1'];
 
 interface Side {
   readonly host: Host;
@@ -56,8 +56,6 @@ function addContainer(host: Host, port: number): Container {
   const container = host.addContainer({ parent: `ov${port}` });
   container.ip('route', 'add', 'default', 'via', GATEWAY);
   container.ip('route', 'add', 'default', 'via', GATEWAY6);
-  container.ip('route', 'add', '240.7.0.0/16', 'dev', 'eth0');
-  container.ip('route', 'add', `${VIP6}/80`.replace('::9', '::'), 'dev', 'eth0');
   return container;
 }
 
