@@ -9,7 +9,7 @@
  *
  * One claim for a name is enough. The two attached hosts whose names sort first announce all their names.
  * Another host announces a name only if it is beyond the first candidate, and no host that sorts before it
- * has announced as much.
+ * has announced that position.
  */
 import { ByteReader, ByteWriter, WireError, toHex } from '../bytes.ts';
 import type { Family } from '../prefix.ts';
@@ -70,17 +70,15 @@ export class AddressClaims {
     const earlier = new Set(this.#state.interested(this.#vni).filter((host) => host < this.#self));
     if (earlier.size < ANNOUNCERS) return [...own];
 
-    const known = highestPositions(this.ofOthers().filter(({ owner }) => earlier.has(owner)));
-    return own.filter(({ name, family, position }) => position > (known[family].get(name) ?? 0));
+    const known = new Set(
+      this.ofOthers().flatMap((claim) => (earlier.has(claim.owner) ? textOf(claim) : [])),
+    );
+    return own.filter((claim) => claim.position > 0 && !known.has(textOf(claim)));
   }
 }
 
-/** The highest claimed position of each name, by family. */
-export function highestPositions(claims: readonly AddressClaim[]): Record<Family, Map<string, number>> {
-  const highest = { 4: new Map<string, number>(), 6: new Map<string, number>() };
-  for (const { name, family, position } of claims)
-    highest[family].set(name, Math.max(position, highest[family].get(name) ?? 0));
-  return highest;
+function textOf({ name, family, position }: AddressClaim): string {
+  return `${family} ${position} ${name}`;
 }
 
 function decodeClaim({ key: [family], value }: StateRecord): AddressClaim | undefined {

@@ -7,7 +7,6 @@
  */
 import type { Family } from '../prefix.ts';
 import type { ForwardingView } from '../view/forwarding.ts';
-import { highestPositions } from './address-claims.ts';
 import type { AddressClaim } from './address-claims.ts';
 import { AddressHolds } from './address-holds.ts';
 import type { Hold } from './address-holds.ts';
@@ -114,23 +113,22 @@ export class StableAddresses {
     const isProvisional = !this.#hasBeenComplete;
     this.#hasBeenComplete ||= isComplete;
 
-    const positions = highestPositions(claims);
     const oldestFirst = [...shared.values()].sort(byAge);
     const current = new Map<Family, Map<string, Hold>>();
     for (const { family, reserved } of spaces) {
       const holds = this.#holds.get(family);
       if (holds === undefined) continue;
 
-      const claimed = positions[family];
+      const ofFamily = claims.filter((claim) => claim.family === family);
       const names = new Set([
         ...holds.names().filter((name) => !expired.has(name)),
-        ...claimed.keys().filter((name) => this.#isBalanced(name)),
+        ...new Set(ofFamily.map(({ name }) => name)).values().filter((name) => this.#isBalanced(name)),
         ...oldestFirst.flatMap((each) => (familiesOf(each, [family]).length > 0 ? each.name : [])),
       ]);
       holds.release(
         (name, { ip, isResolved }) => expired.has(name) || isTaken(ip) || (isProvisional && !isResolved),
       );
-      current.set(family, holds.assign([...names], { reserved, isTaken, claimed }));
+      current.set(family, holds.assign([...names], { reserved, isTaken, claims: ofFamily }));
     }
     return current;
   }
