@@ -95,20 +95,20 @@ void t.test(
 
 void t.test('the neighbours of a static address come after released addresses, but are not lost', (test) => {
   const space = new Space({ subnet, family: 4, reserved: [] });
-  const blocks = [block('10.9.0.8/31'), block('10.9.0.128/31')];
+  const blocks = [block('10.9.0.8/31'), block('10.9.0.64/31')];
   const take = (): string | undefined => {
     const next = space.next(blocks);
     if (next !== undefined) space.use(next);
     return next === undefined ? undefined : addressText(next, 4);
   };
   space.noteStatic(at('10.9.0.10'));
-  test.strictSame([take(), take()], ['10.9.0.128', '10.9.0.129']);
-  space.release(at('10.9.0.128'));
-  test.strictSame([take(), take(), take(), take()], ['10.9.0.128', '10.9.0.8', '10.9.0.9', undefined]);
+  test.strictSame([take(), take()], ['10.9.0.64', '10.9.0.65']);
+  space.release(at('10.9.0.64'));
+  test.strictSame([take(), take(), take(), take()], ['10.9.0.64', '10.9.0.8', '10.9.0.9', undefined]);
   test.end();
 });
 
-void t.test('addresses that end in .0 or .255 are allocated last', (test) => {
+void t.test('addresses that end in .0 or .255 are the last of their part of the subnet', (test) => {
   const wide = block('10.9.0.0/23');
   const space = new Space({ subnet: wide, family: 4, reserved: [] });
   const given: string[] = [];
@@ -117,7 +117,8 @@ void t.test('addresses that end in .0 or .255 are allocated last', (test) => {
     given.push(addressText(next, 4));
   }
   test.equal(given.length, 510);
-  test.strictSame(given.slice(-2), ['10.9.0.255', '10.9.1.0']);
+  test.strictSame(given.slice(-129, -127), ['10.9.0.255', '10.9.1.1']);
+  test.equal(given.at(-1), '10.9.1.0', 'which is in the service block');
   test.end();
 });
 

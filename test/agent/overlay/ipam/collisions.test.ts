@@ -11,7 +11,7 @@ const OF_B = '10.42.0.200';
 
 void t.test('what each host has in its own range is no collision', async (test) => {
   const { cluster, a, b, atB } = await twoHosts(test.testdir());
-  test.equal(atB, '10.42.0.128/24');
+  test.equal(atB, '10.42.0.192/24');
   cluster.endpoint('a', 1, OF_A, 'fd00::1');
   cluster.endpoint('b', 2, OF_B);
   cluster.endpoint('a', 3, '192.168.1.1');

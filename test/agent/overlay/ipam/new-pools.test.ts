@@ -100,16 +100,16 @@ void t.test(
     const twin = { ...BLUE, id: 'c'.repeat(32), createdBy: 'b' };
     define(cluster, a, BLUE);
     define(cluster, before, twin);
-    test.equal(await addressOn(cluster, before), '10.42.0.128/24');
+    test.equal(await addressOn(cluster, before), '10.42.0.192/24');
     const block = await before.handOut.dockerRange('blue', 16);
     cluster.aliases.set(twin.id, BLUE.id);
     cluster.networks = [BLUE];
     before.pools.sync(cluster.now);
     before.pool.save(cluster.now);
     const b = cluster.start('b');
-    b.handOut.restore([{ network: twin.id, ip: '10.42.0.128' }]);
+    b.handOut.restore([{ network: twin.id, ip: '10.42.0.192' }]);
     cluster.run(10_000);
-    test.ok(b.pool.isOurs(b.pool.subnet.base + 128n));
+    test.ok(b.pool.isOurs(b.pool.subnet.base + 192n));
     test.equal(await b.handOut.dockerRange('blue', 16), block);
   },
 );
