@@ -29,6 +29,10 @@ export const SYMPTOMS: readonly Symptom[] = [
         'A container is not listed, because it was started without `--network`, or Compose lacks `external: true`.',
         'Run `docker network connect blue web`, or [correct the Compose file](docker.md#compose).',
       ],
+      [
+        'Compose has started the project on a bridge, because `overlayd compose` was not run on this host (finding `compose-bridge`). A database may then run twice.',
+        'Save the data of that second database, and run the commands that the doctor prints. They [place the services](../guides/compose.md#place-the-services), and delete no volume.',
+      ],
       ['The name is misspelt.', '`overlayd explain web db` suggests a similar name.'],
       [
         'The name comes and goes, because its container crashes and restarts. Only running containers have names.',
