@@ -3,6 +3,7 @@ import { rmSync } from 'node:fs';
 import { until } from '../../agent/clients/demo/process.ts';
 import { testbedProblem } from '../../agent/clients/demo/testbed.ts';
 import { commandsIn } from '../../agent/platform/base/printed-commands.ts';
+import { isOlder } from '../../agent/runtimes/engine-api/api.ts';
 import { addNamespace } from '../netns/support/runtimes/attached.ts';
 import { testbedFor } from '../netns/support/cluster.ts';
 import { missing, rootTest } from '../netns/support/guard.ts';
@@ -101,6 +102,24 @@ rootTest('starts that are refused', problem, async (t) => {
     );
     const labelled = await attempt(h2, run('d', '--label overlayd.allow=web:80', 'podman'));
     sub.match(labelled, /overlayd\.allow of container "d" would be ignored.*--network blue:allow=A\+B/);
+  });
+
+  await t.test('an interface gets the name that its container asks for, or the start fails', async (sub) => {
+    const start = (name: string, wanted: string): Promise<string> =>
+      attempt(
+        h1,
+        run(name, '', 'docker', `name=blue,driver-opt=com.docker.network.endpoint.ifname=${wanted}`),
+      );
+    const has = (name: string, wanted: string): Promise<string> =>
+      attempt(h1, `docker exec ${name} ip link show ${wanted}`);
+    sub.match(await start('slash', 'a/b'), /cannot be named "a\/b".*such as lan0/);
+    sub.equal(await start('zero', 'lan0'), STARTED);
+    sub.equal(await has('zero', 'lan0'), STARTED);
+
+    const result = await start('any', 'uplink');
+    if (isOlder(await h1.sh('docker version -f {{.Server.Version}}'), '29.8'))
+      sub.match(result, /cannot be named "uplink", because Docker .*such as lan0, or upgrade/);
+    else sub.equal(await has('any', 'uplink'), STARTED, result);
   });
 
   await t.test('an older container always starts, and the doctor reports it', async (sub) => {

@@ -36,6 +36,8 @@ export interface Endpoint {
   readonly hasVeth?: boolean | undefined;
   /** The interface's name inside the container starts with this instead of `eth`. */
   readonly interfacePrefix?: string | undefined;
+  /** The name that the container has asked Docker to give the interface. */
+  readonly wantedName?: string | undefined;
   /**
    * The name that Docker has given the interface in the container. It is read shortly after the container has
    * started.

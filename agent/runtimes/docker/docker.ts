@@ -204,7 +204,12 @@ async function openDriver(
     docker: api,
     starts: checks &&
       api &&
-      watcher && { checks, named: api.named.bind(api), labelsOf: watcher.labelsOf.bind(watcher) },
+      watcher && {
+        checks,
+        named: api.named.bind(api),
+        release: api.release.bind(api),
+        labelsOf: watcher.labelsOf.bind(watcher),
+      },
     isDockerUp,
     driverName: name,
     rng: systemRng(),

@@ -76,6 +76,11 @@ export class DockerApi {
     return this.#version;
   }
 
+  /** The engine's own version, such as `28.5.2+dfsg4`. */
+  async release(signal?: AbortSignal): Promise<string> {
+    return (await this.#exchange('/version', versionSchema, signal)).Version;
+  }
+
   forget(): void {
     this.#version = undefined;
   }
@@ -346,7 +351,7 @@ function parseJson(text: string): unknown {
 }
 
 /** `1.9` is older than `1.10`. */
-function isOlder(version: string, than: string): boolean {
+export function isOlder(version: string, than: string): boolean {
   const [major = 0, minor = 0] = version.split('.').map(Number);
   const [otherMajor = 0, otherMinor = 0] = than.split('.').map(Number);
   return major === otherMajor ? minor < otherMinor : major < otherMajor;

@@ -46,6 +46,7 @@ export interface DriverDeps {
     | {
         readonly checks: Pick<StartChecks, 'admit'>;
         readonly named: DockerApi['named'];
+        readonly release: DockerApi['release'];
         readonly labelsOf: (container: LabelledContainer) => Promise<SortedLabels>;
       }
     | undefined;

@@ -8,7 +8,6 @@
  */
 import { addressOf } from '../../../../proto/prefix.ts';
 import { OverlaydError } from '../../../platform/base/errors.ts';
-import type { Log } from '../../../platform/base/log.ts';
 import { KeyedQueue } from '../../../platform/base/serial-queue.ts';
 import { setting } from '../../../platform/base/setting.ts';
 import { canonicalMac, ipFamily } from '../../../platform/config/address.ts';
@@ -24,6 +23,7 @@ import { DOCKER_DNS, RUNTIME } from '../runtime.ts';
 import type { NetworkRecord } from './driver-store.ts';
 import type { DriverDeps } from './deps.ts';
 import { firstRoutes } from './first-routes.ts';
+import { interfaceNaming } from './interface-name.ts';
 import { JoiningContainers } from './joining-containers.ts';
 import { setUpLikeDocker } from './new-interface.ts';
 import { PortRequests } from './port-requests.ts';
@@ -94,7 +94,7 @@ export class DockerEndpoints {
         network: definition.id,
         runtimeNetwork: request.NetworkID,
         link: { tap: `${IF_PREFIX}${request.EndpointID.slice(0, IF_ID_DIGITS)}` },
-        interfacePrefix: interfacePrefix(request.Options, this.#deps.log),
+        ...interfaceNaming(request.Options),
         mac,
         ips,
         claimed: await this.#claimForeign(store.networks.get(request.NetworkID), definition, ips),
@@ -127,6 +127,7 @@ export class DockerEndpoints {
       InterfaceName: {
         SrcName: containerInterfaceOf(endpoint),
         DstPrefix: endpoint.interfacePrefix ?? 'eth',
+        DstName: endpoint.wantedName,
       },
       Gateway: gateways[4] ?? '',
       GatewayIPv6: gateways[6] ?? '',
@@ -312,22 +313,4 @@ function readMac(text: string): string {
   throw new OverlaydError('OVL_DOCKER_MAC', `"${text}" is not a unicast MAC address`, {
     hint: 'Use an address such as 02:42:0a:2a:00:02.',
   });
-}
-
-// The name that a container wants for its interface. The protocol has no field for it, only for a prefix,
-// behind which Docker puts the first free number: names that end in 0 can be had.
-
-const OPTION = 'com.docker.network.endpoint.ifname';
-
-/** Undefined: Docker's usual name. */
-function interfacePrefix(options: Readonly<Record<string, unknown>>, log: Log): string | undefined {
-  const wanted = options[OPTION];
-  if (typeof wanted !== 'string' || wanted === '') return undefined;
-  const [, prefix] = /^([A-Za-z][\w.-]{0,13})0$/.exec(wanted) ?? [];
-  if (prefix === undefined)
-    log.warn(
-      {},
-      `an interface on an overlayd network cannot be named "${wanted}": use a name that ends in 0, such as lan0`,
-    );
-  return prefix;
 }

@@ -21,6 +21,8 @@ import { invalidLabels, policyOfLabels, unknownKeys } from '../watcher/labels.ts
 import type { SortedLabels } from '../watcher/labels.ts';
 import { AskingContainers } from './askers.ts';
 import type { DriverDeps } from './deps.ts';
+import { NAME_OPTION, ignoredName } from './interface-name.ts';
+import type { EndpointOptions } from './interface-name.ts';
 
 const NOMAD_LABEL = 'com.hashicorp.nomad.alloc_id';
 const RUNNING = { health: '', isEnding: false, isPaused: false };
@@ -28,17 +30,19 @@ const RUNNING = { health: '', isEnding: false, isPaused: false };
 export class JoiningContainers {
   readonly #deps: DriverDeps;
   readonly #asking: AskingContainers;
-  /** The keys of each new endpoint's `driver-opt`, which Docker passes only when it creates the endpoint. */
-  readonly #options = new Map<string, readonly string[]>();
+  /** The options of each new endpoint, which Docker passes only when it creates the endpoint. */
+  readonly #options = new Map<string, EndpointOptions>();
 
   constructor(deps: DriverDeps) {
     this.#deps = deps;
     this.#asking = new AskingContainers(deps);
   }
 
-  setOptions(endpoint: string, options: Readonly<Record<string, unknown>> = {}): void {
-    const keys = Object.keys(options).filter((key) => !key.startsWith('com.docker.'));
-    if (keys.length > 0) this.#options.set(endpoint, keys);
+  setOptions(endpoint: string, options: EndpointOptions = {}): void {
+    const own = Object.entries(options).filter(
+      ([key]) => key === NAME_OPTION || !key.startsWith('com.docker.'),
+    );
+    if (own.length > 0) this.#options.set(endpoint, Object.fromEntries(own));
     else this.#options.delete(endpoint);
   }
 
@@ -64,6 +68,10 @@ export class JoiningContainers {
 
     const labels = await starts.labelsOf(container);
     const policy = policyOfLabels(labels);
+    const options = this.#options.get(endpoint.id) ?? {};
+    const ignored =
+      this.#ignoredOf(options, container, labels) ??
+      (await ignoredName(options, `container "${name}"`, () => starts.release(signal)));
     return {
       endpoint: endpoint.id,
       network,
@@ -76,7 +84,7 @@ export class JoiningContainers {
       isOrchestrated: NOMAD_LABEL in container.Labels,
       service: policy.names.compose,
       ruledNetworks: hasRules(policy) || policy.pending ? [network, ...this.#networksOf(container)] : [],
-      ignored: this.#ignoredOf(endpoint.id, container, labels),
+      ignored,
     };
   }
 
@@ -94,7 +102,7 @@ export class JoiningContainers {
   }
 
   #ignoredOf(
-    endpoint: string,
+    options: EndpointOptions,
     container: LabelledContainer,
     labels: SortedLabels,
   ): OverlaydError | undefined {
@@ -105,10 +113,10 @@ export class JoiningContainers {
       return ignoredSetting(`a label of ${subject} is invalid: ${invalid.problem}`, invalid.fix);
 
     const unknown = labels.isImageGone === true ? [] : unknownKeys(container.Labels, labels);
-    const options = this.#options.get(endpoint) ?? [];
+    const keys = Object.keys(options).filter((key) => key !== NAME_OPTION);
     return (
       ignoredKeys(unknown, `${subject} has unknown labels`, `Correct or remove them. ${known}`) ??
-      ignoredKeys(options, `${subject} has driver options, which would be ignored`, `Remove them. ${known}`)
+      ignoredKeys(keys, `${subject} has driver options, which would be ignored`, `Remove them. ${known}`)
     );
   }
 }

@@ -26,7 +26,7 @@ export function setUpLikeDocker(
   const link = placeInterface(
     interfaces,
     endpoint,
-    endpoint.interfaceName ?? firstFreeName(interfaces, endpoint),
+    endpoint.interfaceName ?? endpoint.wantedName ?? firstFreeName(interfaces, endpoint),
   );
   if (link === undefined) throw new OverlaydError('OVL_LINK', 'the new interface has disappeared');
   for (const ip of endpoint.ips) {

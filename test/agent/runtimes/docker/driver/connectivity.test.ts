@@ -1,20 +1,36 @@
 /** What containers are told of their interface, their way out and their published ports. */
 import tap from 'tap';
 import { optionOf } from '../../../../../agent/overlay/networks/options.ts';
+import { NAME_OPTION, ignoredName } from '../../../../../agent/runtimes/docker/driver/interface-name.ts';
 import { setUp } from './plugin.ts';
 import type { CreateOptions } from './plugin.ts';
 
 void tap.test('the name of an interface in its container', async (t) => {
   const scene = setUp(t);
   const blue = await scene.createNetwork('blue');
-  const prefixOf = async (name: string): Promise<unknown> => {
+  const namesFor = async (name: string): Promise<unknown> => {
     const options = { 'com.docker.network.endpoint.ifname': name };
     const { joined } = await scene.startContainer(blue, { options });
-    return (joined['InterfaceName'] as { DstPrefix: string }).DstPrefix;
+    const { DstName, DstPrefix } = joined['InterfaceName'] as Record<string, string>;
+    return [DstName, DstPrefix];
   };
-  t.equal(await prefixOf('lan0'), 'lan');
-  t.equal(await prefixOf('eth10'), 'eth1');
-  t.equal(await prefixOf('lan7'), 'eth', 'Docker counts from 0');
+  t.strictSame(await namesFor('lan0'), ['lan0', 'lan']);
+  t.strictSame(await namesFor('eth10'), ['eth10', 'eth1']);
+  t.strictSame(await namesFor('lan7'), ['lan7', 'eth'], 'an older Docker counts from 0');
+  for (const invalid of ['', 'lo', 'a/0', 'lan%d', 'my lan0', 'sixteen-letters0'])
+    t.strictSame(await namesFor(invalid), [undefined, 'eth'], `"${invalid}" is not sent`);
+
+  scene.start();
+  const stored = scene.journal.restored.flatMap(({ wantedName }) => wantedName ?? []);
+  t.strictSame(stored, ['lan0', 'eth10', 'lan7'], 'the names outlive a restart');
+});
+
+void tap.test('a name that does not end in 0 needs Docker 29.8', async (t) => {
+  const isRefusedBy = async (version: string): Promise<boolean> =>
+    (await ignoredName({ [NAME_OPTION]: 'uplink' }, 'a container', async () => version)) !== undefined;
+  for (const version of ['20.10.24+dfsg1', '28.5.2', '29.7.2']) t.ok(await isRefusedBy(version), version);
+  for (const version of ['29.8.0-rc.1', '29.10.0', '30.0.0', 'dev'])
+    t.notOk(await isRefusedBy(version), version);
 });
 
 void tap.test('the way out of a host that is the gateway', async (t) => {
