@@ -26,6 +26,12 @@ const attempt = (host: RuntimeHost, line: string): Promise<string> =>
     (error: Error) => error.message.slice(`${host.host.name}: ${line}`.length).replaceAll('\\"', '"'),
   );
 
+const withInterface = (name: string): string =>
+  `name=blue,driver-opt=com.docker.network.endpoint.ifname=${name}`;
+
+const ignoresNames = async (host: RuntimeHost): Promise<boolean> =>
+  isOlder(await host.sh('docker version -f {{.Server.Version}}'), '29.8');
+
 const fixIn = (error: string, start: string): string =>
   commandsIn(error).find(({ command }) => command.startsWith(start))?.command ?? `false ${start}`;
 
@@ -106,10 +112,7 @@ rootTest('starts that are refused', problem, async (t) => {
 
   await t.test('an interface gets the name that its container asks for, or the start fails', async (sub) => {
     const start = (name: string, wanted: string): Promise<string> =>
-      attempt(
-        h1,
-        run(name, '', 'docker', `name=blue,driver-opt=com.docker.network.endpoint.ifname=${wanted}`),
-      );
+      attempt(h1, run(name, '', 'docker', withInterface(wanted)));
     const has = (name: string, wanted: string): Promise<string> =>
       attempt(h1, `docker exec ${name} ip link show ${wanted}`);
     sub.match(await start('slash', 'a/b'), /cannot be named "a\/b".*such as lan0/);
@@ -117,7 +120,7 @@ rootTest('starts that are refused', problem, async (t) => {
     sub.equal(await has('zero', 'lan0'), STARTED);
 
     const result = await start('any', 'uplink');
-    if (isOlder(await h1.sh('docker version -f {{.Server.Version}}'), '29.8'))
+    if (await ignoresNames(h1))
       sub.match(result, /cannot be named "uplink", because Docker .*such as lan0, or upgrade/);
     else sub.equal(await has('any', 'uplink'), STARTED, result);
   });
@@ -126,8 +129,12 @@ rootTest('starts that are refused', problem, async (t) => {
     await h2.sh(run('race-1', '--label overlayd.allow=db').replace('run -d', 'create'));
     await h2.sh(run('job', '--label overlayd.allow=db', 'podman').replace('run -d', 'create'));
     await h1.sh(run('race-1'));
+    await h2.sh(run('named', '', 'docker', withInterface('uplink')).replace('run -d', 'create'));
     const file = upgradeNow(h2.host);
     sub.equal(await attempt(h2, 'docker start race-1 && docker restart race-1 && podman start job'), STARTED);
+    await h2.sh('docker start named');
+    if (await ignoresNames(h2))
+      await until('the name is logged', 30_000, () => h2.daemon.log().includes('eth0 instead of uplink'));
     await h2.untilPrints(
       'overlayd doctor -o json || true',
       /"error",\s+"what": "the rules of container ."race-1/,

@@ -69,6 +69,12 @@ export class ProbeTuning implements Feature {
       if (link === undefined) return;
       interfaces.raiseNeighbourProbes(link);
       this.#endpoints.setInterfaceName(endpoint.id, link.name);
+      // A start is not refused for that if the container is an older one, or Docker's version is unknown.
+      const { wantedName = link.name } = endpoint;
+      if (wantedName !== link.name) {
+        const message = `Docker has named a container's interface ${link.name} instead of ${wantedName}. Use a free name that ends in 0, or upgrade Docker.`;
+        this.#log.warn({ container: endpoint.workload?.name ?? endpoint.id }, message);
+      }
     } finally {
       interfaces.close();
     }
