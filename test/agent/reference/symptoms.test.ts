@@ -17,8 +17,9 @@ void tap.test('commands get as far as asking the daemon', async (t) => {
     ...SYMPTOMS.flatMap(({ commands }) => commands.map(([command]) => command)),
     ...TEXTS.flatMap((text) => Array.from(text.matchAll(/`([^`]+)`/g), ([, command = '']) => command)),
   ];
-  // These two work without a daemon, and would examine this machine.
-  const asking = lines.filter((line) => /^overlayd (?!doctor|config check)/.test(line));
+  // The first two work without a daemon, and would examine this machine. The third needs Compose and a
+  // project before it asks, so a drill types it.
+  const asking = lines.filter((line) => /^overlayd (?!doctor|config check|compose$)/.test(line));
   t.not(asking.length, 0);
   for (const line of new Set(asking))
     t.match(
