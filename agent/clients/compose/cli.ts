@@ -36,7 +36,9 @@ export function composeCommand(context: CliContext): Command {
       const { generateOverride } = await import('./generate.ts');
       const { ComposeProgram } = await import('./program.ts');
       const compose = await ComposeProgram.find(context.environment);
-      const result = await withClient(options.socket, (client) => generateOverride(compose, client, options));
+      const result = await withClient(options.socket, (client) =>
+        generateOverride(compose, client, options, context.environment['DOCKER_HOST']),
+      );
       if (options.output === 'json') printJson(context, result);
       else printResult(context, options, result);
       printNotes(context, result.warnings);

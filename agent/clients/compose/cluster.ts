@@ -2,11 +2,15 @@
 import type { ApiClient } from '../../platform/api/client.ts';
 import { identityApi } from '../../cluster/identity/api.ts';
 import { networksApi } from '../../overlay/networks/commands/api.ts';
+import { listSubnets } from '../../overlay/networks/host-gateway.ts';
+import type { DockerState, NetworkDefinition } from '../../overlay/networks/interface.ts';
 import type { NetworkDetail } from '../../overlay/networks/schemas.ts';
 import type { Service } from '../../overlay/services/schemas.ts';
 import { listingsApi } from '../../inspect/listings/api.ts';
 import { statusApi } from '../../inspect/status/api.ts';
+import type { EngineNetworks } from './engine-networks.ts';
 import type { ProjectNetwork } from './networks.ts';
+import type { PlacedService } from './placement.ts';
 
 export interface ClusterHost {
   readonly name: string;
@@ -20,12 +24,25 @@ export interface Cluster {
   /** All hosts, beginning with this one. */
   readonly hosts: readonly ClusterHost[];
   readonly networkNames: readonly string[];
+  /** The subnets of all networks. */
+  readonly subnets: readonly string[];
 }
 
-export type ClusterNetwork = Pick<
-  NetworkDetail,
-  'encrypted' | 'internal' | 'mesh' | 'subnet' | 'subnet6' | 'docker'
-> & { readonly services: readonly Service[] };
+export interface ClusterNetwork extends NetworkDefinition {
+  readonly docker?: DockerState | undefined;
+  readonly services: readonly Service[];
+}
+
+/** A placed project, with what the cluster and this host's Docker have of it. */
+export interface Deployment {
+  readonly projectName: string;
+  readonly services: readonly PlacedService[];
+  readonly networks: readonly ProjectNetwork[];
+  readonly cluster: Cluster;
+  /** The project's networks that the cluster has, by name. */
+  readonly existing: ReadonlyMap<string, ClusterNetwork>;
+  readonly engine: EngineNetworks;
+}
 
 export async function askCluster(client: ApiClient): Promise<Cluster> {
   const [status, peers, identities, networks] = await Promise.all([
@@ -43,7 +60,12 @@ export async function askCluster(client: ApiClient): Promise<Cluster> {
   const stopped = identities
     .filter(({ name, known, state }) => known === 'admission' && state === 'pinned' && !present.has(name))
     .map(({ name }) => ({ name, isDown: true }));
-  return { self, hosts: [self, ...others, ...stopped], networkNames: networks.map(({ name }) => name) };
+  return {
+    self,
+    hosts: [self, ...others, ...stopped],
+    networkNames: networks.map(({ name }) => name),
+    subnets: networks.flatMap(listSubnets),
+  };
 }
 
 /** Returns those of the project's networks that the cluster has, by name. */
@@ -57,7 +79,18 @@ export async function askNetworks(
     const query = { network: name };
     const detail = await client.ask(networksApi.show, { parameters: { name } });
     const { rows } = await client.ask(listingsApi.services, { query });
-    return [name, { ...detail, services: rows }] as const;
+    return [name, { ...definitionOf(detail), docker: detail.docker, services: rows }] as const;
   });
   return new Map(await Promise.all(entries));
+}
+
+/** The API shows the IPv6 addresses of a network without IPv4 in the fields of IPv4. */
+function definitionOf(detail: NetworkDetail): NetworkDefinition {
+  const { id = '', name, vni, mtu = 0, encrypted, internal = false, labels = {}, createdBy = '' } = detail;
+  const addresses = (['subnet', 'gateway'] as const).flatMap((field) =>
+    [detail[field], detail[`${field}6`]].flatMap((text) =>
+      text === undefined ? [] : [[text.includes(':') ? `${field}6` : field, text] as const],
+    ),
+  );
+  return { id, name, vni, mtu, encrypted, internal, labels, createdBy, ...Object.fromEntries(addresses) };
 }

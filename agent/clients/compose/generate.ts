@@ -8,11 +8,13 @@
 import type { ApiClient } from '../../platform/api/client.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { quoted } from '../../platform/base/shell.ts';
-import { clusterWarnings, creationOf, refuseUnprotected } from './cluster-warnings.ts';
-import type { Deployment } from './cluster-warnings.ts';
+import { clusterWarnings } from './cluster-warnings.ts';
 import { askCluster, askNetworks } from './cluster.ts';
+import type { Deployment } from './cluster.ts';
+import { askEngine } from './engine-networks.ts';
 import { STANDARD_INPUT, checkListed, findFiles, listAdvice, reading } from './files.ts';
 import type { ProjectFiles } from './files.ts';
+import { checkNetworks, creationOf } from './network-checks.ts';
 import { projectNetworks } from './networks.ts';
 import { checkOwnOverride, writeOverride } from './override-file.ts';
 import { overrideText } from './override.ts';
@@ -56,6 +58,7 @@ export async function generateOverride(
   compose: ComposeProgram,
   client: ApiClient,
   request: ComposeRequest,
+  dockerHost: string | undefined,
 ): Promise<ComposeResult> {
   const { file = [], projectName } = request;
   const files = await findFiles(compose, file);
@@ -66,10 +69,11 @@ export async function generateOverride(
   const cluster = await askCluster(client);
   const hostNames = cluster.hosts.map(({ name }) => name);
   const services = placeServices(project, hostNames);
-  const networks = projectNetworks(project, request.network);
+  const networks = projectNetworks(project, request.network, cluster.networkNames);
   const existing = await askNetworks(client, cluster, networks);
-  const deployment = { projectName: project.name, services, networks, cluster, existing };
-  refuseUnprotected(deployment);
+  const engine = await askEngine(dockerHost, networks);
+  const deployment = { projectName: project.name, services, networks, cluster, existing, engine };
+  checkNetworks(deployment);
 
   const host = cluster.self.name;
   const text = overrideText({ host, services, networks, projectName, command: ownCommand(request) });

@@ -6,20 +6,18 @@
  */
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { printable } from '../../platform/cli/output.ts';
-import { NAME_PATTERN, truthOf } from '../../overlay/networks/given-options.ts';
-import type { NetworkSpec } from '../../overlay/networks/interface.ts';
+import { NAME_PATTERN } from '../../overlay/networks/given-options.ts';
+import { isDriver } from '../../runtimes/engine-api/driver-name.ts';
 import type { ComposeNetwork } from './network-definition.ts';
-import type { Project } from './project.ts';
+import type { PlacedService } from './placement.ts';
+import type { ComposeService, Project } from './project.ts';
 
 const DEFAULT_KEY = 'default';
-/** The managed plugin has a tag. */
-const OWN_DRIVER = /^overlayd(?::|$)/;
-const MTU_OPTION = 'com.docker.network.driver.mtu';
 
 export interface ProjectNetwork {
   /** The key under `networks`. */
   readonly key: string;
-  /** The name in Docker and in the cluster. */
+  /** The name in the cluster. It is also the name in Docker, except with the driver's option `name`. */
   readonly name: string;
   readonly definition: ComposeNetwork;
   /**
@@ -31,83 +29,97 @@ export interface ProjectNetwork {
   readonly kind: 'mapped' | 'external' | 'created' | 'local';
 }
 
-/** `chosen` is the value of --network. Throws OverlaydError. */
-export function projectNetworks(project: Project, chosen: string | undefined): ProjectNetwork[] {
-  if (chosen !== undefined && !project.networks.has(DEFAULT_KEY)) {
-    throw new OverlaydError(
-      'OVL_USAGE',
-      '--network has no effect, because no service is on the default network',
-      {
-        hint: 'Omit the flag. To choose another network of overlayd, set its "name" in the Compose file.',
-        exitCode: 2,
-      },
-    );
-  }
+export const isOwnDriver = (driver = ''): boolean => isDriver(driver, 'overlayd');
+
+/** Whether the driver puts containers on the LAN of an interface of their host. */
+export const isLanDriver = (driver = ''): boolean => driver === 'macvlan' || driver === 'ipvlan';
+
+/** `chosen` is the value of --network, and `known` has the cluster's networks. Throws OverlaydError. */
+export function projectNetworks(
+  project: Project,
+  chosen: string | undefined,
+  known: readonly string[] = [],
+): ProjectNetwork[] {
+  if (chosen !== undefined) checkReplaceable(project.networks.get(DEFAULT_KEY));
 
   const networks = Array.from(project.networks, ([key, definition]): ProjectNetwork => {
-    if (key === DEFAULT_KEY) return { key, definition, ...defaultNetwork(project.name, definition, chosen) };
-    return { key, definition, name: definition.name, kind: kindOf(definition) };
+    const kind = kindOf(definition);
+    const network = { key, definition, kind, name: nameOf(definition, kind) };
+    if (key !== DEFAULT_KEY) return network;
+    if (chosen !== undefined) return { ...network, kind: 'mapped', name: chosen };
+
+    const isMapped = kind === 'mapped' || (kind === 'local' && definition.driver === 'bridge');
+    return isMapped ? { ...network, kind: 'mapped', name: defaultName(project, definition, known) } : network;
   });
   for (const network of networks) if (network.kind === 'mapped') checkName(network);
   return networks;
 }
 
-/** A name that the file gives the default network counts like --network. */
-function defaultNetwork(
-  projectName: string,
-  definition: ComposeNetwork,
-  chosen: string | undefined,
-): Pick<ProjectNetwork, 'name' | 'kind'> {
-  if (chosen !== undefined) return { name: chosen, kind: 'mapped' };
-  const { name, external } = definition;
-  if (kindOf(definition) === 'created') return { name, kind: 'created' };
-  const isUnnamed = !external && name === `${projectName}_${DEFAULT_KEY}`;
-  return { name: isUnnamed ? projectName : name, kind: 'mapped' };
+export function usersOf({ key }: ProjectNetwork, services: readonly PlacedService[]): PlacedService[] {
+  return services.filter(({ definition }) => definition.networks.has(key));
 }
 
 function kindOf({ external, driver = 'overlay' }: ComposeNetwork): ProjectNetwork['kind'] {
   if (external) return 'external';
   if (driver === 'overlay') return 'mapped';
-  return OWN_DRIVER.test(driver) ? 'created' : 'local';
+  return isOwnDriver(driver) ? 'created' : 'local';
+}
+
+function nameOf(
+  { name, driver_opts: options, labels }: ComposeNetwork,
+  kind: ProjectNetwork['kind'],
+): string {
+  return kind === 'created' ? (options.get('name') ?? labels.get('overlayd.name') ?? name) : name;
+}
+
+/** The name that Compose and Swarm give a default network without a `name`. */
+export const composeDefaultName = (projectName: string): string => `${projectName}_${DEFAULT_KEY}`;
+
+/**
+ * A name that the file gives the default network counts like --network. Otherwise the network keeps the name
+ * from Compose if something depends on that name, unless the project already has a network of its own name.
+ */
+function defaultName(project: Project, { name }: ComposeNetwork, known: readonly string[]): string {
+  if (name !== composeDefaultName(project.name)) return name;
+  if (known.includes(project.name)) return project.name;
+
+  const isInUse = known.includes(name) || project.services.values().some((each) => mentions(each, name));
+  return isInUse ? name : project.name;
+}
+
+/** Whether a setting of the service contains the network's name, as `traefik.docker.network` does. */
+export function mentions(service: ComposeService, name: string): boolean {
+  const { labels, deploy, environment, command, entrypoint } = service;
+  const text = JSON.stringify([labels, deploy, environment, command, entrypoint], (_key, value: unknown) =>
+    value instanceof Map ? [...value] : value,
+  );
+  return text.split(/[^\w-]+/).includes(name);
+}
+
+function checkReplaceable(definition: ComposeNetwork | undefined): void {
+  if (definition === undefined) {
+    throw usage(
+      '--network has no effect, because no service is on the default network',
+      'Omit the flag. To choose another network of overlayd, set its "name" in the Compose file.',
+    );
+  }
+  if (isLanDriver(definition.driver)) {
+    throw usage(
+      `--network would take the services off the LAN, because the default network has the driver ${definition.driver}`,
+      'Omit the flag. To connect the services through overlayd too, give them a second network without a driver.',
+    );
+  }
 }
 
 function checkName({ key, name }: ProjectNetwork): void {
   if (NAME_PATTERN.test(name)) return;
   const place = key === DEFAULT_KEY ? 'with --network' : `as "name" of network "${key}" in the Compose file`;
-  throw new OverlaydError('OVL_USAGE', `"${printable(name)}" is not a valid name for an overlayd network`, {
-    hint: `Give a name ${place}: 1 to 63 letters, digits, dots, dashes or underscores, starting with a letter or digit.`,
-    exitCode: 2,
-  });
-}
-
-/** Whether the file turns on an option of the driver. An option without a value is on. */
-export function hasOption({ driver_opts: options }: ComposeNetwork, name: string): boolean {
-  return options.has(name) && options.get(name)!.toLowerCase() !== 'false';
-}
-
-/** Undefined if the file leaves encryption to the cluster. Only a clear "no" turns it off. */
-function encryptionOf({ driver_opts: options, labels }: ComposeNetwork): boolean | undefined {
-  const texts = [options.get('encrypted'), labels.get('overlayd.encrypted')].filter(
-    (text) => text !== undefined,
+  throw usage(
+    `"${printable(name)}" is not a valid name for an overlayd network`,
+    `Give a name ${place}: 1 to 63 letters, digits, dots, dashes or underscores, starting with a letter or digit.`,
   );
-  return texts.length === 0 ? undefined : texts.some((text) => truthOf(text) !== false);
 }
 
-/** The settings of the file that an overlayd network can have too. */
-export function specOf({ name, definition }: ProjectNetwork): NetworkSpec {
-  const pools = definition.ipam?.config ?? [];
-  const ipv4 = pools.find(({ subnet }) => subnet?.includes(':') === false);
-  const ipv6 = pools.find(({ subnet }) => subnet?.includes(':') === true);
-  const mtu = Number(definition.driver_opts.get(MTU_OPTION));
-  const encrypted = encryptionOf(definition);
-  return {
-    name,
-    ...(ipv4?.subnet !== undefined && { subnet: ipv4.subnet }),
-    ...(ipv4?.gateway !== undefined && { gateway: ipv4.gateway }),
-    ...(ipv6?.subnet !== undefined && { subnet6: ipv6.subnet }),
-    ...(ipv6?.gateway !== undefined && { gateway6: ipv6.gateway }),
-    ...(mtu > 0 && { mtu }),
-    ...(encrypted !== undefined && { encrypted }),
-    internal: definition.internal,
-  };
+function usage(message: string, hint: string): OverlaydError {
+  return new OverlaydError('OVL_USAGE', message, { hint, exitCode: 2 });
 }

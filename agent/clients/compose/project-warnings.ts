@@ -1,6 +1,6 @@
 /** Warns of the settings in a project that do not work across hosts. They follow from the files alone. */
 import { listedHosts } from '../../platform/base/findings/limits.ts';
-import { localNetworkWarning } from './local-networks.ts';
+import { localNetworkWarnings } from './local-networks.ts';
 import type { ProjectNetwork } from './networks.ts';
 import type { PlacedService } from './placement.ts';
 import { containerReferences } from './project.ts';
@@ -23,7 +23,7 @@ export function projectWarnings(
   return [
     ...volumeWarnings(project, services),
     ...bindMountWarnings(services),
-    ...networks.flatMap((network) => localNetworkWarning(network, services)),
+    ...localNetworkWarnings(networks, services),
     ...services.flatMap((service) => [
       ...referenceWarnings(service, (target) => hostsWithout(service, target), networks),
       ...swarmWarnings(service),

@@ -17,7 +17,7 @@ export type Engine = 'Docker' | 'Podman';
 
 interface Row {
   /** Whether a network with these options of overlayd does what the value asks for. Default: never. */
-  readonly isMet?: (value: string, own: GivenOptions, engine: Engine) => boolean;
+  readonly isMet?: (value: string, own: GivenOptions, engine: Engine | undefined) => boolean;
   /** What would happen, contrary to the option. */
   readonly cause: string;
   /** The way to get the effect. */
@@ -125,11 +125,11 @@ const ROWS: ReadonlyMap<string, Row> = new Map(
   } satisfies Record<string, Row>),
 );
 
-/** `own` has the network's options of overlayd. */
+/** `own` has the network's options of overlayd. `engine` is undefined if no engine gets the options. */
 export function unmetOptions(
   given: Readonly<Record<string, unknown>>,
   own: GivenOptions,
-  engine: Engine,
+  engine: Engine | undefined,
 ): UnmetOption[] {
   return Object.entries(given).flatMap(([key, raw]) => {
     const value = String(raw);
