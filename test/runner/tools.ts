@@ -206,7 +206,7 @@ const RUNTIMES = [
   {
     name: 'traefik',
     what: 'Traefik',
-    files: /^test\/(docker\/discovery|soak\/docker-(proxy-guide|self-hosting))\./,
+    files: /^test\/(docker\/(compose-stack|discovery)|soak\/docker-(proxy-guide|self-hosting))\./,
     script: 'conda-program.sh',
     args: ['traefik=3', 'traefik'],
   },
@@ -220,14 +220,15 @@ const RUNTIMES = [
   {
     name: 'compose2',
     what: 'Compose 2',
-    files: /^test\/(netns\/.+\/compose|docker\/(compose-bridge|compose-hosts|getting-started))\./,
+    files:
+      /^test\/(netns\/.+\/compose|docker\/(compose-bridge|compose-hosts|compose-stack|getting-started))\./,
     script: 'conda-program.sh',
     args: ['docker-compose=2.26', 'docker-compose'],
   },
   {
     name: 'compose-newest',
     what: 'the newest Compose',
-    files: /^test\/(netns\/.+\/compose|docker\/compose-(bridge|hosts))\./,
+    files: /^test\/(netns\/.+\/compose|docker\/compose-(bridge|hosts|stack))\./,
     script: 'conda-program.sh',
     args: ['docker-compose', 'docker-compose'],
   },

@@ -1,28 +1,56 @@
 /** Reads the `deploy.placement.constraints` of a project's services. */
+import { listed } from '../../platform/base/findings/limits.ts';
 import { knownHost, placementError } from './known-hosts.ts';
 import type { Project } from './project.ts';
+import { STACK_KEY } from './swarm/stack-file.ts';
 
-const HOSTNAME_CONSTRAINT = /^\s*node\.hostname\s*(==|!=)\s*(\S+)\s*$/i;
+const CONSTRAINT = /^\s*([\w.-]+)\s*(==|!=)\s*(\S+)\s*$/;
 
 export interface Constraint {
   readonly host: string;
   readonly isExcluded: boolean;
 }
 
-/** Returns the constraints of each service, by its name. Throws OverlaydError. */
+/**
+ * Returns the constraints of each service by its name, without those that every host meets. Throws an
+ * OverlaydError that lists all constraints which overlayd cannot evaluate.
+ */
 export function readConstraints({ services }: Project, known: readonly string[]): Map<string, Constraint[]> {
-  const entries = Array.from(services, ([name, { deploy }]) => {
-    const texts = deploy.placement?.constraints ?? [];
-    return [name, texts.map((text) => parseConstraint(text, `service "${name}"`, known))] as const;
-  });
-  return new Map(entries);
+  const constraints = new Map<string, Constraint[]>();
+  const refused = new Map<string, string[]>();
+  for (const [name, { deploy }] of services) {
+    const own = constraints.getOrInsert(name, []);
+    for (const text of deploy.placement?.constraints ?? []) {
+      const [, attribute = '', operator, value = ''] = CONSTRAINT.exec(text) ?? [];
+      const key = attribute.toLowerCase();
+      const isExcluded = operator === '!=';
+      const isAlwaysTrue = key === 'node.platform.os' && (value.toLowerCase() === 'linux') !== isExcluded;
+      if (key === 'node.hostname')
+        own.push({ host: knownHost(value, `service "${name}"`, known), isExcluded });
+      else if (!isAlwaysTrue)
+        refused
+          .getOrInsert(operator === undefined ? text : `${attribute} ${operator} ${value}`, [])
+          .push(name);
+    }
+  }
+  if (refused.size > 0) throw refusal(refused, known[0]!);
+  return constraints;
 }
 
-function parseConstraint(text: string, subject: string, known: readonly string[]): Constraint {
-  const [, operator, name] = HOSTNAME_CONSTRAINT.exec(text) ?? [];
-  if (name !== undefined) return { host: knownHost(name, subject, known), isExcluded: operator === '!=' };
-  throw placementError(
-    `${subject} has the constraint "${text}", but overlayd knows only node.hostname with == or !=`,
-    `Replace it with "node.hostname == ${known[0]}", or remove it and list the hosts in x-hosts.`,
+/** The constraints may be the only sign of a stack file, so the fix declares the file as one. */
+function refusal(refused: ReadonlyMap<string, readonly string[]>, host: string): Error {
+  const list = Array.from(
+    refused,
+    ([text, names]) =>
+      `"${text}" of ${listed(
+        names.map((name) => `"${name}"`),
+        Infinity,
+      )}`,
+  );
+  const [example] = [...refused.values()].flat();
+  const service = `{ x-hosts: ${host}, deploy: { placement: { constraints: !reset [] } } }`;
+  return placementError(
+    `overlayd can place a service only by node.hostname, and not by ${list.join('; ')}`,
+    `Replace these constraints with x-hosts, and add "${STACK_KEY}: true" at the top. To leave the file as it is, give both it and a second file with -f, which has an entry like this one for each service: { ${STACK_KEY}: true, services: { ${example}: ${service} } }`,
   );
 }

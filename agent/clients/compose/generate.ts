@@ -5,6 +5,7 @@
  * network is only a warning: with the override Compose refuses to start, whereas without it Compose would
  * start every service on a bridge.
  */
+import { resolve } from 'node:path';
 import type { ApiClient } from '../../platform/api/client.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { quoted } from '../../platform/base/shell.ts';
@@ -14,6 +15,7 @@ import type { Deployment } from './cluster.ts';
 import { askEngine } from './engine-networks.ts';
 import { STANDARD_INPUT, checkListed, findFiles, listAdvice, reading } from './files.ts';
 import type { ProjectFiles } from './files.ts';
+import { copiesValues } from './local-service.ts';
 import { checkNetworks, creationOf } from './network-checks.ts';
 import { projectNetworks } from './networks.ts';
 import { checkOwnOverride, writeOverride } from './override-file.ts';
@@ -28,6 +30,8 @@ export interface ComposeRequest {
   readonly file?: readonly string[];
   readonly projectName?: string;
   readonly network?: string;
+  /** The daemon's socket. */
+  readonly socket: string;
 }
 
 export interface ServiceRow {
@@ -76,9 +80,11 @@ export async function generateOverride(
   checkNetworks(deployment);
 
   const host = cluster.self.name;
-  const text = overrideText({ host, services, networks, projectName, command: ownCommand(request) });
+  const context = { host, project, networks, existing };
+  const text = overrideText({ ...context, services, projectName, command: ownCommand(request) });
   const merged = await compose.config({ ...reading(files, projectName, [STANDARD_INPUT]), input: text });
-  const changed = await writeOverride(files.override, text);
+  const isPrivate = services.some((service) => copiesValues(service, context));
+  const changed = await writeOverride(files.override, text, isPrivate);
 
   const hasFlags = files.areGiven || projectName !== undefined;
   const needsFlags = hasFlags && !(await isReadWithoutFlags(compose, merged));
@@ -91,7 +97,7 @@ export async function generateOverride(
     services: serviceRows(deployment),
     networks: networkRows(deployment),
     warnings: [
-      ...projectWarnings(project, services, networks),
+      ...projectWarnings(project, deployment, resolve(request.socket)),
       ...clusterWarnings(deployment),
       ...(needsFlags ? [flagsWarning(compose, files)] : []),
     ],

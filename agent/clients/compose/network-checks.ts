@@ -20,7 +20,7 @@ import { correction, differencesOf } from './network-differences.ts';
 import type { Difference } from './network-differences.ts';
 import { settingsOf } from './network-settings.ts';
 import type { NetworkSettings } from './network-settings.ts';
-import { composeDefaultName, isLanDriver, mentions, usersOf } from './networks.ts';
+import { composeDefaultName, isLanDriver, isPredefined, mentions, usersOf } from './networks.ts';
 import type { ProjectNetwork } from './networks.ts';
 
 const NOT_WRITTEN = 'The override was not written.';
@@ -125,7 +125,7 @@ export function creationOf(network: ProjectNetwork, deployment: Deployment): str
     return undefined;
 
   const isOnLan = isLanDriver(definition.driver) || isLanDriver(engine.byName.get(name)?.driver);
-  if (kind === 'external' && isOnLan) return undefined;
+  if ((kind === 'external' && isOnLan) || isPredefined(network)) return undefined;
   return printable(createCommand(withSubnets(settingsOf(network), cluster)));
 }
 

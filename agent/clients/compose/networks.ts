@@ -34,6 +34,10 @@ export const isOwnDriver = (driver = ''): boolean => isDriver(driver, 'overlayd'
 /** Whether the driver puts containers on the LAN of an interface of their host. */
 export const isLanDriver = (driver = ''): boolean => driver === 'macvlan' || driver === 'ipvlan';
 
+/** Whether it is one of the networks that Docker has on every host. A container has no aliases there. */
+export const isPredefined = ({ kind, name }: ProjectNetwork): boolean =>
+  kind === 'external' && ['host', 'bridge', 'none'].includes(name);
+
 /** `chosen` is the value of --network, and `known` has the cluster's networks. Throws OverlaydError. */
 export function projectNetworks(
   project: Project,

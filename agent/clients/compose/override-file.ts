@@ -11,7 +11,8 @@ import { OVERRIDE_NAME, OVERRIDE_NAMES, listAdvice } from './files.ts';
 import type { ProjectFiles } from './files.ts';
 import { authorOf } from './override.ts';
 
-const MODE = 0o644;
+const PUBLIC_MODE = 0o644;
+const PRIVATE_MODE = 0o640;
 
 /**
  * Throws OverlaydError if the user has an override. Compose finds only one override by itself, so the user's
@@ -73,18 +74,20 @@ function unusedPath(directory: string): string {
  * whether the content has changed. Throws OverlaydError.
  *
  * Unlike a state file, the override is in a user's directory. So the temporary file must be new, and root
- * gives it to the owner of the directory, who can then work without sudo.
+ * gives it to the owner of the directory, who can then work without sudo. Only that owner and the
+ * directory's group can read a private file.
  */
-export async function writeOverride(path: string, text: string): Promise<boolean> {
+export async function writeOverride(path: string, text: string, isPrivate: boolean): Promise<boolean> {
+  const mode = isPrivate ? PRIVATE_MODE : PUBLIC_MODE;
   const temporary = join(dirname(path), `.${OVERRIDE_NAME}.${randomUUID()}`);
   try {
     if (readIfAny(path) === text) return false;
     const { uid, gid } = await stat(dirname(path));
-    const file = await open(temporary, 'wx', MODE);
+    const file = await open(temporary, 'wx', mode);
     try {
       await file.writeFile(text);
-      await file.chmod(MODE);
-      // Some file systems have no owners, or deny root this change. The file is readable for all anyway.
+      await file.chmod(mode);
+      // Some file systems have no owners, or deny root this change.
       if (process.getuid?.() === 0) await file.chown(uid, gid).catch(() => undefined);
       await file.sync();
     } finally {

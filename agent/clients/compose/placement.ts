@@ -38,7 +38,7 @@ export function placeServices(project: Project, known: readonly string[]): Place
   const defaults = listedIn(project, 'the top of the file', known);
   const constraints = readConstraints(project, known);
   return Array.from(project.services, ([name, definition]) => {
-    const isGlobal = definition.deploy.mode === 'global';
+    const isGlobal = ['global', 'global-job'].includes(definition.deploy.mode ?? '');
     const hosts = hostsOf({ name, definition, isGlobal }, constraints.get(name)!, defaults, known);
     return { name, definition, hosts: hosts.sort(naturalOrder), isGlobal };
   });

@@ -35,13 +35,14 @@ const serviceSchema = z.looseObject({
     })
     .default({}),
   environment: mapOf(scalar.nullable()),
+  healthcheck: z.object({ disable: z.boolean().optional() }).optional(),
   hostname: z.string().optional(),
   image: z.string().optional(),
   ipc: z.string().optional(),
   labels: mapOf(scalar),
   links: texts,
   network_mode: z.string().optional(),
-  networks: mapOf(z.unknown()),
+  networks: mapOf(z.looseObject({ aliases: texts.optional() }).nullable()),
   pid: z.string().optional(),
   ports: z
     .array(

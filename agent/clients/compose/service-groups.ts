@@ -15,3 +15,32 @@ export function areApart(services: readonly PlacedService[]): boolean {
 export function described(services: readonly PlacedService[]): string {
   return listed(services.map(({ name, hosts }) => `"${name}" (on ${listedHosts(hosts)})`));
 }
+
+export function quotedNames(services: readonly PlacedService[], shownMax?: number): string {
+  return listed(
+    services.map(({ name }) => `"${name}"`),
+    shownMax,
+  );
+}
+
+/** The start of a sentence, such as `service "web" has` or `services "web", "db" have`. */
+export function servicesThat(
+  services: readonly PlacedService[],
+  singular: string,
+  plural: string,
+  shownMax?: number,
+): string {
+  const names = quotedNames(services, shownMax);
+  return services.length === 1 ? `service ${names} ${singular}` : `services ${names} ${plural}`;
+}
+
+/** Lists each service under each of its keys, so that one warning can name all services with one cause. */
+export function groupedBy(
+  services: readonly PlacedService[],
+  keysOf: (service: PlacedService) => readonly string[],
+): Map<string, PlacedService[]> {
+  const groups = new Map<string, PlacedService[]>();
+  for (const service of services)
+    for (const key of new Set(keysOf(service))) groups.getOrInsert(key, []).push(service);
+  return groups;
+}

@@ -6,7 +6,13 @@ import { on, placed } from './projects.ts';
 import type { Services } from './projects.ts';
 
 function textFor(services: Services, command = 'overlayd compose'): string {
-  return overrideText({ ...placed(services), host: 'a', projectName: undefined, command });
+  return overrideText({
+    ...placed(services),
+    existing: new Map(),
+    host: 'a',
+    projectName: undefined,
+    command,
+  });
 }
 
 const read = (text: string): { services: Record<string, object> } =>
