@@ -23,7 +23,7 @@ export interface DirectoryOptions {
   readonly self: string;
   readonly dataplane: Pick<Dataplane, 'fdb' | 'taps'>;
   readonly view: Pick<ForwardingView, 'endpoints'>;
-  readonly chosen: Pick<ChosenView, 'winners' | 'named' | 'endpointWith'>;
+  readonly chosen: Pick<ChosenView, 'named' | 'endpointWith'>;
   readonly services: Pick<ServicesFeature, 'of' | 'nameOf'>;
   readonly state: Pick<State, 'hiddenRecords' | 'rights'>;
   readonly endpoints: Pick<EndpointSource, 'list'>;

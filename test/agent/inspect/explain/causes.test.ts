@@ -104,7 +104,8 @@ async function explain(
       hostLink: { routerMac: 1, port: 99 },
       dryRun: () => ({ fromPort: () => outcome }),
     },
-    chosen: { winners: () => [], named: () => [] },
+    chosen: { named: () => [] },
+    services: { of: () => new Map(), nameOf: () => undefined },
     view: {
       endpoints: (vni: number) => (vni === OTHER.vni ? [IN_OTHER] : ENDPOINTS),
       ipOwner: (_: number, ip: string) => ENDPOINTS.find(({ ips }) => ips.includes(ip)),

@@ -113,7 +113,7 @@ void tap.test('attach waits for the listeners, and decides gateways, routes and 
   t.strictSame(order, [`listener ${NETNS}`]);
   t.strictSame(config, {
     gateways: { 4: '10.43.0.1', 6: undefined },
-    routes: ['240.101.0.0/16'],
+    routes: [],
     prefixes: [],
     dnsServers: [],
     mtu: 1450,
@@ -167,7 +167,7 @@ void tap.test('after a restart, the first record of each endpoint is complete', 
   const second = await localHost(t, first.directory);
   t.strictSame(second.records(VNI), ['020000000009 vm 10.43.0.9', RECORD]);
   expectMatch(t, second.endpoints.list(), [
-    { id: WEB.id, runtime: 'test', netns: NETNS, servicesVni: VNI, published: [PORT], isRestored: true },
+    { id: WEB.id, runtime: 'test', netns: NETNS, published: [PORT], isRestored: true },
     { id: 'vm', link: 'shared' },
   ]);
   t.ok(second.endpoints.isOpen(WEB.id));

@@ -6,8 +6,13 @@ import { serviceBlockOf } from '../../../../proto/ipam/service-block.ts';
 import { addressText } from '../../../../proto/prefix.ts';
 import { Candidates } from '../../../../proto/services/address.ts';
 
-const block = serviceBlockOf(parseBlock('10.0.0.0/16')!.block)!;
-const spacesOf = () => [{ family: 4 as const, block, reserved: [] }];
+export function spaceOf(subnet: string) {
+  const { block, family } = parseBlock(subnet)!;
+  return { family, block: serviceBlockOf(block)!, reserved: [] };
+}
+
+const SPACE = spaceOf('10.0.0.0/16');
+const spacesOf = () => [SPACE];
 
 export const LONE_HOST = {
   self: 'a',
@@ -22,5 +27,5 @@ export const LONE_HOST = {
 
 /** The virtual IP of a name, if `position` other names or containers have its earlier candidates. */
 export function addressOf(name: string, position = 0): string {
-  return addressText(new Candidates(block, name).at(position), 4);
+  return addressText(new Candidates(SPACE.block, name).at(position), 4);
 }

@@ -61,7 +61,7 @@ import {
   USES,
 } from './fake-data.ts';
 import type { NotReady } from '../../../../agent/cluster/gossip/readiness.ts';
-import { LONE_HOST } from '../../overlay/services/lone-host.ts';
+import { LONE_HOST, spaceOf } from '../../overlay/services/lone-host.ts';
 
 export interface FakeView extends StatusReaders, MembershipCommands, FakeNetworks, FakeKeys {
   notReadyBy: NotReady | undefined;
@@ -122,6 +122,7 @@ export function routesOf(view: FakeView, flows = fakeFlows([])): Route[] {
   };
   const services = new ServicesFeature({
     ...LONE_HOST,
+    blocks: { ...LONE_HOST.blocks, spacesOf: () => ['10.42.0.0/16', 'fd00::/64'].map(spaceOf) },
     cache: {
       changed: new Signal(),
       restoredVipHolders: () => ({ held: [], services: [] }),
