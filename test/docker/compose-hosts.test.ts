@@ -152,16 +152,91 @@ async function checkPlainCommands(t: Test, bed: Bed): Promise<void> {
     'start',
     'up -d --wait',
     'up -d web-h1 web-h2',
-    'run --rm web-h1 sleep 0',
+    'run --rm web-HOST sleep 0',
     'restart web-h1 web-h2',
   ];
   for (const verb of verbs) {
-    await onBoth(bed, `docker compose ${verb}`);
+    await bed.a.must(`docker compose ${verb.replace('HOST', 'h1')}`);
+    await bed.b.must(`docker compose ${verb.replace('HOST', 'h2')}`);
     t.strictSame(await containers(bed), expected, verb);
   }
   const { stderr } = await bed.a.must('overlayd compose');
   await bed.a.must(printed(stderr, /"(overlayd wait --for service=db-h2.*?)"/));
   await onBoth(bed, 'docker compose down');
+}
+
+/** Each host has the volume, the network and the files only for its own service. */
+async function checkOwnNeeds(t: Test, bed: Bed): Promise<void> {
+  const serviceOf = (host: string): string => `
+  db-${host}:
+    { x-hosts: ${host}, image: nginx, env_file: ${host}/env, volumes: ['data-${host}:/data'], networks: [default, lan-${host}], secrets: [${host}], configs: [${host}] }
+  app-${host}: { x-hosts: ${host}, build: ${host}, profiles: [built], depends_on: [db-h1, db-h2] }`;
+  const each = (entry: (host: string) => string): string => `{ ${entry('h1')}, ${entry('h2')} }`;
+  const files = each((host) => `${host}: { file: ${host}/env }`);
+  const project = `services:${serviceOf('h1')}${serviceOf('h2')}
+volumes: ${each((host) => `data-${host}: { external: true }`)}
+networks: ${each((host) => `lan-${host}: { external: true }`)}
+secrets: ${files}
+configs: ${files}
+`;
+  saveOnBoth(bed, 'compose.yaml', project);
+  for (const [host, shell] of Object.entries({ h1: bed.a, h2: bed.b })) {
+    shell.save(`${host}/env`, 'PASSWORD=secret\n');
+    shell.save(`${host}/Dockerfile`, 'FROM nginx\n');
+    await shell.must(`docker volume create data-${host} && docker network create lan-${host}`);
+    await shell.must(`docker tag nginx shop-app-${host}`);
+  }
+  await onBoth(bed, 'overlayd compose && docker compose --profile built up -d');
+  const expected = ['h1', 'h2'].map((host) => `shop-app-${host}-1 shop-db-${host}-1`);
+  t.strictSame(await containers(bed), expected);
+
+  for (const [other, shell] of Object.entries({ h2: bed.a, h1: bed.b })) {
+    const { stderr } = await shell.run(`docker compose up -d --scale db-${other}=1`);
+    t.match(stderr, 'service-of-another-host', 'a flag does not start an empty copy');
+  }
+  t.strictSame(await containers(bed), expected);
+  await onBoth(bed, 'docker compose --profile built down');
+}
+
+/** Release 0.8.0 left the keys of another host's service in place. */
+async function checkFormerOverride(t: Test, bed: Bed): Promise<void> {
+  const project = `services:
+  db-h1: { image: nginx, x-hosts: h1, depends_on: [db-h2] }
+  db-h2: { image: nginx, x-hosts: h2, volumes: [/data] }
+  web: { image: nginx, x-hosts: h2, depends_on: [db-h1] }
+`;
+  saveOnBoth(bed, 'compose.yaml', project);
+  await onBoth(bed, 'overlayd compose');
+  for (const shell of [bed.a, bed.b]) {
+    const former = shell
+      .read('compose.override.yaml')
+      .replaceAll(
+        / !override\n(?: {4}.*\n)+/g,
+        ' { scale: 0, deploy: { replicas: 0 }, pull_policy: never }\n',
+      );
+    t.notMatch(former, 'service-of-another-host');
+    shell.save('former.yaml', former);
+    await shell.must('docker compose -f compose.yaml -f former.yaml up -d');
+    const before = await shell.must('docker ps -aq');
+    t.equal((await shell.must('docker compose up -d && docker ps -aq')).stdout, before.stdout);
+    await shell.must('docker compose down');
+  }
+}
+
+async function checkImageVolume(t: Test, bed: Bed): Promise<void> {
+  const { hosts, a } = bed;
+  saveOnBoth(
+    bed,
+    'compose.yaml',
+    'x-hosts: [a, b]\nservices: { web: { image: nginx }, wiki: { image: wiki } }',
+  );
+  t.match((await a.must('overlayd compose')).stderr, /runs "wiki" on several .*"docker compose pull wiki"/);
+  await a.must('docker create --name base nginx && docker commit -c "VOLUME /pages" base wiki');
+  await hosts.engine(0).docker('rm', 'base');
+  t.match(await a.run('overlayd compose'), {
+    status: 1,
+    stderr: `data: "wiki" (its image's volume at /pages)`,
+  });
 }
 
 async function checkMeshPort(t: Test, bed: Bed): Promise<void> {
@@ -255,6 +330,9 @@ for (const versions of withSoak([[NEWEST_COMPOSE, COMPOSE_2]], [[COMPOSE_2, NEWE
 
     await t.test('the guide', (t) => checkGuide(t, bed));
     await t.test("plain commands start only this host's services", (t) => checkPlainCommands(t, bed));
+    await t.test('a host needs only what its own services use', (t) => checkOwnNeeds(t, bed));
+    await t.test('the containers of a former override stay', (t) => checkFormerOverride(t, bed));
+    await t.test('an image that declares a volume', (t) => checkImageVolume(t, bed));
     await t.test('replicas on one host with a fixed port', (t) => checkMeshPort(t, bed));
     await t.test('the stack file of the migration guide', (t) => checkStackFile(t, bed));
     await t.test('endpoint_mode', (t) => checkRoundRobin(t, bed));

@@ -20,11 +20,11 @@ import { checkNetworks, creationOf } from './network-checks.ts';
 import { projectNetworks } from './networks.ts';
 import { checkOwnOverride, writeOverride } from './override-file.ts';
 import { overrideText } from './override.ts';
-import { placeServices } from './placement.ts';
+import { readPlacedProject } from './sources/placed-project.ts';
 import type { ComposeProgram } from './program.ts';
 import { projectWarnings } from './project-warnings.ts';
-import { containersPerHost, isSameProject, parseProject } from './project.ts';
-import type { Project } from './project.ts';
+import { containersPerHost, isSameProject } from './project.ts';
+import { refuseDoubledData } from './stored-data.ts';
 
 export interface ComposeRequest {
   readonly file?: readonly string[];
@@ -69,17 +69,18 @@ export async function generateOverride(
   checkOwnOverride(files, ownCommand({ ...request, file: [] }));
   checkListed(files);
 
-  const project = await readProject(compose, files, projectName);
   const cluster = await askCluster(client);
-  const hostNames = cluster.hosts.map(({ name }) => name);
-  const services = placeServices(project, hostNames);
+  const host = cluster.self.name;
+  const known = cluster.hosts.map(({ name }) => name);
+  const { project, services } = await readPlacedProject(compose, { files, projectName, known, host });
+  const dataWarnings = await refuseDoubledData(compose, project.name, services, host);
+
   const networks = projectNetworks(project, request.network, cluster.networkNames);
   const existing = await askNetworks(client, cluster, networks);
   const engine = await askEngine(dockerHost, networks);
   const deployment = { projectName: project.name, services, networks, cluster, existing, engine };
   checkNetworks(deployment);
 
-  const host = cluster.self.name;
   const context = { host, project, networks, existing };
   const text = overrideText({ ...context, services, projectName, command: ownCommand(request) });
   const merged = await compose.config({ ...reading(files, projectName, [STANDARD_INPUT]), input: text });
@@ -97,26 +98,13 @@ export async function generateOverride(
     services: serviceRows(deployment),
     networks: networkRows(deployment),
     warnings: [
+      ...dataWarnings,
       ...projectWarnings(project, deployment, resolve(request.socket)),
       ...clusterWarnings(deployment),
       ...(needsFlags ? [flagsWarning(compose, files)] : []),
     ],
     command: [compose.name, ...flags.map(quoted), 'up -d'].join(' '),
   };
-}
-
-/**
- * The services of all profiles need a host, because a later command may enable any profile. Profiles that
- * exclude each other may conflict, so Compose checks the project later, with the usual profiles.
- */
-async function readProject(
-  compose: ComposeProgram,
-  files: ProjectFiles,
-  projectName: string | undefined,
-): Promise<Project> {
-  const { flags, variables } = reading(files, projectName);
-  const request = { flags: [...flags, '--profile', '*'], configFlags: ['--no-consistency'], variables };
-  return parseProject(await compose.config(request));
 }
 
 /** Whether a command without -f and -p finds the project `merged`. */

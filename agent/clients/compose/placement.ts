@@ -6,20 +6,17 @@
  *
  *   1. the service's own `x-hosts`
  *   2. all hosts, for `mode: global` or a constraint `node.hostname == HOST`
- *   3. the `x-hosts` at the top of the file
+ *   3. the `x-hosts` at the top of its included file, or else of the project
  *   4. all hosts, if the constraints then leave exactly one
  *
  * As in Swarm, a host must then meet all constraints.
  */
-import { listedHosts, naturalOrder } from '../../platform/base/findings/limits.ts';
+import { listed, listedHosts, naturalOrder } from '../../platform/base/findings/limits.ts';
 import { readConstraints } from './constraints.ts';
 import type { Constraint } from './constraints.ts';
 import { knownHost, placementError } from './known-hosts.ts';
+import { HOSTS_KEY, SIMILAR_KEY } from './project.ts';
 import type { ComposeService, Project } from './project.ts';
-
-const HOSTS_KEY = 'x-hosts';
-/** Compose accepts every key that begins with "x-", so a misspelt one would fall back to the default. */
-const SIMILAR_KEY = /^x-hosts?$/i;
 
 export interface PlacedService {
   readonly name: string;
@@ -28,10 +25,13 @@ export interface PlacedService {
   readonly hosts: readonly string[];
   /** The service has `mode: global`, so hosts that join later may run it too. */
   readonly isGlobal: boolean;
+  /** The hosts come from a top-level `x-hosts`, and not from the service itself. */
+  readonly followsDefault: boolean;
 }
 
 /** `known` are the names of all hosts, also of those that are down. Throws OverlaydError. */
 export function placeServices(project: Project, known: readonly string[]): PlacedService[] {
+  refuseJobs(project);
   if (project.services.size === 0)
     throw placementError('the project has no services', 'Name the file that has them with -f.');
 
@@ -39,17 +39,46 @@ export function placeServices(project: Project, known: readonly string[]): Place
   const constraints = readConstraints(project, known);
   return Array.from(project.services, ([name, definition]) => {
     const isGlobal = ['global', 'global-job'].includes(definition.deploy.mode ?? '');
-    const hosts = hostsOf({ name, definition, isGlobal }, constraints.get(name)!, defaults, known);
-    return { name, definition, hosts: hosts.sort(naturalOrder), isGlobal };
+    const service = { name, definition, isGlobal };
+    const defaultHosts = (): string[] | undefined => defaultsOf(name, project, defaults, known);
+    return { ...service, ...hostsOf(service, constraints.get(name)!, defaultHosts, known) };
   });
 }
 
-function hostsOf(
-  { name, definition, isGlobal }: Omit<PlacedService, 'hosts'>,
-  constraints: readonly Constraint[],
-  defaults: readonly string[] | undefined,
+/** `up` registers a scheduled job with each engine, and an engine keeps a job that has moved away. */
+function refuseJobs({ jobs }: Project): void {
+  if (jobs.size === 0) return;
+  throw placementError(
+    `the project has "jobs", which overlayd cannot place: ${listed([...jobs.keys()])}`,
+    "Move them to a project of their own on one host, and declare this project's network as external there.",
+  );
+}
+
+/** The top-level hosts that apply to a service. `outermost` are those of the main project. */
+function defaultsOf(
+  name: string,
+  { includedTops }: Project,
+  outermost: string[] | undefined,
   known: readonly string[],
-): string[] {
+): string[] | undefined {
+  const tops = includedTops?.get(name) ?? [undefined];
+  const lists = tops.map((top) => (top ? listedIn(top.keys, `the top of ${top.file}`, known) : outermost));
+  const different = new Set(
+    lists.flatMap((hosts) => (hosts === undefined ? [] : listedHosts(hosts, Infinity))),
+  );
+  if (different.size <= 1) return lists.find((hosts) => hosts !== undefined);
+  throw placementError(
+    `service "${name}" is included several times, with different default hosts: ${[...different].join(' or ')}`,
+    'Give the service its own x-hosts.',
+  );
+}
+
+function hostsOf(
+  { name, definition, isGlobal }: Omit<PlacedService, 'hosts' | 'followsDefault'>,
+  constraints: readonly Constraint[],
+  defaultHosts: () => readonly string[] | undefined,
+  known: readonly string[],
+): Pick<PlacedService, 'hosts' | 'followsDefault'> {
   const subject = `service "${name}"`;
   if (HOSTS_KEY in definition.deploy)
     throw placementError(`${subject} has x-hosts under "deploy"`, 'Move the key up, next to "image".');
@@ -57,7 +86,7 @@ function hostsOf(
   const own = listedIn(definition, subject, known);
   const texts = definition.deploy.placement?.constraints ?? [];
   const ignoresDefaults = isGlobal || constraints.some(({ isExcluded }) => !isExcluded);
-  const candidates = own ?? (ignoresDefaults ? known : defaults);
+  const candidates = own ?? (ignoresDefaults ? known : defaultHosts());
   const hosts = (candidates ?? known).filter((candidate) =>
     constraints.every(({ host, isExcluded }) => (candidate === host) !== isExcluded),
   );
@@ -74,7 +103,7 @@ function hostsOf(
       `Add "x-hosts: [${hosts[0]}]" to the service, or to the top of the file for all services. It can run on ${listedHosts(hosts)}.`,
     );
   }
-  return hosts;
+  return { hosts: hosts.sort(naturalOrder), followsDefault: own === undefined && !ignoresDefaults };
 }
 
 /** The hosts in the `x-hosts` of a service or project. Undefined if it lacks that key. */

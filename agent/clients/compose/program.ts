@@ -1,10 +1,13 @@
 /**
- * Finds Compose and runs its command `config`, which needs no Docker daemon.
+ * Finds Compose and runs its command `config`, which needs no Docker daemon. Only the inspection of an
+ * image asks the engine.
  *
  * Compose runs in the caller's directory and environment, and gets the paths as the user has given them. It
  * therefore finds the same `.env` file and project name as the user's own commands.
  */
 import { execFile } from 'node:child_process';
+import { parse } from 'yaml';
+import { z } from 'zod';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { reasonOf } from '../../platform/base/reason.ts';
 import { printable } from '../../platform/cli/output.ts';
@@ -16,6 +19,7 @@ const CANDIDATES = [['docker', 'compose'], ['docker-compose'], ['podman', 'compo
 const TIMEOUT_MS = 60_000;
 const OUTPUT_MAX_BYTES = 64 * 1024 * 1024;
 const INSTALL = 'Install Compose 2 or newer, as https://docs.docker.com/compose/install/linux/ describes.';
+const imageConfigSchema = z.object({ Volumes: z.record(z.string(), z.unknown()).nullish() });
 
 /** One run of `config`. */
 export interface ConfigRequest {
@@ -72,9 +76,22 @@ export class ComposeProgram {
     const { stdout, failure } = await execute(argv, { ...this.#environment, ...variables }, input);
     // Compose doubles each dollar sign, so that its output can be interpolated again.
     if (failure === undefined) return stdout.replaceAll('$$', '$');
+    const fix = /cannot override \S*x-hosts/.test(failure)
+      ? 'This Compose does not replace a list by a string. Write the later key as "x-hosts: !override HOSTS"'
+      : 'Correct that';
     throw new OverlaydError('OVL_COMPOSE_FAILED', `Compose cannot read the project: ${failure}`, {
-      hint: 'Correct that, and run this command again.',
+      hint: `${fix}, and run this command again.`,
     });
+  }
+
+  /** The paths that an image declares as volumes. Undefined if the engine does not answer, or lacks it. */
+  async imageVolumes(image: string): Promise<string[] | undefined> {
+    const client = this.#argv[0] === 'podman' ? 'podman' : 'docker';
+    const argv = [client, 'image', 'inspect', '--format', '{{json .Config}}', '--', image];
+    const { stdout, failure } = await execute(argv, this.#environment);
+    if (failure !== undefined) return undefined;
+    const config = imageConfigSchema.safeParse(parse(stdout, { logLevel: 'silent' }));
+    return config.success ? Object.keys(config.data.Volumes ?? {}) : undefined;
   }
 }
 

@@ -16,11 +16,19 @@ const fileObjectSchema = z.looseObject({ file: z.string().optional() });
 const fileReferences = z.array(z.looseObject({ source: z.string() })).default([]);
 
 const serviceSchema = z.looseObject({
-  build: z.unknown().optional(),
+  build: z
+    .object({
+      context: z.string().default('.'),
+      dockerfile: z.string().default('Dockerfile'),
+      dockerfile_inline: z.string().optional(),
+      additional_contexts: mapOf(scalar),
+      args: mapOf(scalar),
+    })
+    .optional(),
   command: z.array(scalar).nullish(),
   configs: fileReferences,
   container_name: z.string().optional(),
-  depends_on: mapOf(z.object({ condition: z.string().optional() })),
+  depends_on: mapOf(z.object({ condition: z.string().optional(), required: z.boolean().optional() })),
   deploy: z
     .looseObject({
       mode: z.string().optional(),
@@ -57,6 +65,7 @@ const serviceSchema = z.looseObject({
   restart: z.string().optional(),
   scale: z.int().optional(),
   secrets: fileReferences,
+  tmpfs: texts,
   volumes: z
     .array(
       z.object({
@@ -73,6 +82,7 @@ const serviceSchema = z.looseObject({
 const projectSchema = z.looseObject({
   name: z.string(),
   services: mapOf(serviceSchema),
+  jobs: mapOf(z.unknown()),
   networks: mapOf(networkSchema),
   volumes: mapOf(
     z.object({
@@ -86,14 +96,29 @@ const projectSchema = z.looseObject({
   configs: mapOf(fileObjectSchema),
 });
 
-export type Project = z.infer<typeof projectSchema>;
+export const HOSTS_KEY = 'x-hosts';
+/** Compose accepts every key that begins with "x-", so a misspelt one would fall back to the default. */
+export const SIMILAR_KEY = /^x-hosts?$/i;
+/** The keys of a service whose files Compose opens whenever it reads the project. */
+export const FILE_KEYS = ['env_file', 'label_file'] as const;
+
+/** The top-level `x-hosts` of a file, or a key that resembles it. */
+export interface FileTop {
+  readonly file: string;
+  readonly keys: Readonly<Record<string, unknown>>;
+}
+
+export type Project = z.infer<typeof projectSchema> & {
+  /** For an included service, the top that gives its default, once for each `include` of its file. */
+  readonly includedTops?: ReadonlyMap<string, readonly (FileTop | undefined)[]>;
+};
 export type ComposeService = z.infer<typeof serviceSchema>;
 
 /** The keys with which a container enters a namespace of another service. */
 const NAMESPACE_KEYS = ['network_mode', 'ipc', 'pid'] as const;
 
 /** A setting for which Compose needs a container of the service `target` on the same host. */
-export interface ContainerReference {
+interface ContainerReference {
   readonly key: (typeof NAMESPACE_KEYS)[number] | 'volumes_from';
   readonly target: string;
 }

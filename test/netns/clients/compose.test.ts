@@ -54,6 +54,12 @@ async function generate(shell: ComposeShell, flags = ''): Promise<ComposeResult>
   return JSON.parse((await shell.must(`overlayd compose -o json ${flags}`)).stdout) as ComposeResult;
 }
 
+/** The hosts of each service. */
+async function placement(shell: ComposeShell, flags?: string): Promise<Record<string, string>> {
+  const { services } = await generate(shell, flags);
+  return Object.fromEntries(services.map(({ name, hosts }) => [name, hosts.join(' ')]));
+}
+
 /** Returns the error of a command that must fail, and must leave the directory as it was. */
 async function refusal(
   t: Test,
@@ -61,7 +67,10 @@ async function refusal(
   code: string,
   line = 'overlayd compose',
 ): Promise<string> {
-  const files = (): string[][] => readdirSync(shell.directory).map((name) => [name, shell.read(name)]);
+  const files = (): string[][] =>
+    readdirSync(shell.directory, { withFileTypes: true })
+      .filter((entry) => !entry.isDirectory())
+      .map(({ name }) => [name, shell.read(name)]);
   const before = files();
   const { status, stdout, stderr } = await shell.run(line);
   t.ok(status === 1 || status === 2, stderr);
@@ -158,6 +167,142 @@ services:
     );
     await generate(shell, '-f compose.yaml -f hosts.yaml');
     t.strictSame(await started(shell), ['db']);
+  },
+
+  async 'a later x-hosts replaces an earlier or an extended one'(t, open) {
+    const shell = open(`x-hosts: [h1]
+x-first: &first { image: a, x-hosts: [h1] }
+services:
+  primary: { <<: *first }
+  standby: { extends: primary, x-hosts: [h2] }
+  heir: { extends: standby }
+  far: { extends: { file: lib/base.yaml, service: middle } }
+  moved: { <<: *first }
+  text: { image: a, x-hosts: h1 }
+  plain: { image: a }
+  reset: { <<: *first }
+  replaced: { <<: *first }
+  sloppy:
+    image: a
+    x-hosts: [h1,
+    h2]#both
+    command: "sleep
+    1"
+`);
+    shell.save(
+      'lib/base.yaml',
+      'services: { middle: { extends: { file: root.yaml, service: root }, x-hosts: ["${FAR}"] } }',
+    );
+    shell.save('lib/root.yaml', 'services: { root: { image: a, x-hosts: [h1] } }');
+    shell.save('.env', 'FAR=h2\n');
+    shell.save(
+      'hosts.yaml',
+      `x-hosts: [h2]
+services:
+  moved: { x-hosts: [h2] }
+  reset: { x-hosts: !reset null }
+  replaced: !override { image: a }
+---
+services:
+  text: { x-hosts: [h2] }
+`,
+    );
+    const onSecond = ['far', 'heir', 'moved', 'plain', 'replaced', 'reset', 'standby', 'text'];
+    t.strictSame(await placement(shell, '-f compose.yaml -f hosts.yaml'), {
+      ...Object.fromEntries(onSecond.map((name) => [name, 'h2'])),
+      primary: 'h1',
+      sloppy: 'h1 h2',
+    });
+  },
+
+  async 'a string after a list is obeyed or refused'(t, open) {
+    const project = 'services:\n  a: { image: a, x-hosts: [h1] }\n  b: { extends: a, x-hosts: h2 }\n';
+    const shell = open(project);
+    const { status, stderr } = await shell.run('overlayd compose');
+    if (status !== 0) {
+      const key = printed(stderr, /Write the later key as "(.*?) HOSTS"/);
+      shell.save('compose.yaml', project.replace('x-hosts: h2', `${key} h2`));
+    }
+    t.strictSame(await placement(shell), { a: 'h1', b: 'h2' });
+  },
+
+  async 'the top of an included file places its services'(t, open) {
+    const main = (...entries: string[]): string =>
+      `x-hosts: [h1]\ninclude: [${entries.join(', ')}]\nservices: { main: { image: a } }\n`;
+    const shell = open(
+      main('"${PARTS}/compose.yaml"', 'plain.yaml', '{ path: [vendor.yaml, hosts.yaml], env_file: two.env }'),
+    );
+    shell.save('.env', "PARTS='my $parts'\n");
+    shell.save('my $parts/.env', 'HOST=h2\n');
+    shell.save(
+      'my $parts/compose.yaml',
+      'x-hosts: ${HOST:-h1}\ninclude: [inner.yaml]\nservices: { part: { image: a }, own: { image: a, x-hosts: [h1] } }',
+    );
+    shell.save('my $parts/inner.yaml', 'services: { inner: { image: a } }');
+    shell.save('plain.yaml', 'services: { plain: { image: a } }');
+    shell.save('vendor.yaml', 'x-hosts: [h1]\nservices: { vendor: { image: a } }');
+    shell.save('hosts.yaml', 'x-hosts: ["${OTHER}"]');
+    shell.save('two.env', 'OTHER=h2\n');
+    t.strictSame(await placement(shell), {
+      inner: 'h2',
+      main: 'h1',
+      own: 'h1',
+      part: 'h2',
+      plain: 'h1',
+      vendor: 'h2',
+    });
+
+    shell.save('compose.yaml', main('{ path: plain.yaml, x-hosts: [h2] }'));
+    t.match(await refusal(t, shell, 'OVL_COMPOSE_PLACEMENT'), 'Move the key to the top of plain.yaml');
+    shell.save('compose.yaml', main('plain.yaml', 'hosts.yaml'));
+    shell.save('hosts.yaml', 'x-hosts: [h2]\ninclude: [plain.yaml]');
+    t.match(await refusal(t, shell, 'OVL_COMPOSE_PLACEMENT'), 'different default hosts: h2 or h1');
+    shell.save('compose.yaml', main('hosts.yaml'));
+    t.strictSame(await placement(shell), { main: 'h1', plain: 'h2' });
+    shell.save('hosts.yaml', 'x-host: [h2]\ninclude: [plain.yaml]');
+    t.match(await refusal(t, shell, 'OVL_COMPOSE_PLACEMENT'), 'the top of hosts.yaml has the key "x-host"');
+  },
+
+  async "the files of another host's services may be missing"(t, open) {
+    const shell = open(`x-hosts: [h1]
+services:
+  db.main: { image: a, env_file: db.env, secrets: [key], volumes: ['data:/data'], networks: [lan] }
+  app: { build: { context: ., args: [TOKEN] }, image: app, env_file: db.env, volumes: ['data:/data'], scale: 2 }
+  worker: { image: app, x-hosts: [h2], env_file: worker.env, depends_on: [db.main] }
+  debug: { image: a, x-hosts: [h2], env_file: debug.env, profiles: [debug] }
+secrets: { key: { file: key.txt } }
+volumes: { data: { external: true } }
+networks: { lan: { external: true } }
+`);
+    t.match(await refusal(t, shell, 'OVL_COMPOSE_FAILED'), 'worker.env');
+    shell.save('worker.env', 'A=1\n');
+    await shell.must('TOKEN=classified overlayd compose');
+    t.notMatch(shell.read(OVERRIDE), 'classified');
+    const model = await modelOf(shell);
+    t.strictSame(['volumes' in model, 'secrets' in model], [false, false]);
+    t.strictSame(Object.keys(model.networks), ['default']);
+    t.match(
+      model.services['app'],
+      { build: { context: shell.directory }, scale: 0 },
+      'the worker needs its image',
+    );
+    t.strictSame(await started(shell), ['worker']);
+  },
+
+  async 'the default hosts do not double a service that stores data'(t, open) {
+    const project = `x-hosts: [h1, h2]
+services:
+  db: { image: a, volumes: [/data] }
+  web: { image: a, volumes: ['./site:/site'] }
+`;
+    const shell = open(project);
+    const message = await refusal(t, shell, 'OVL_COMPOSE_PLACEMENT');
+    t.match(message, '"db" (a writable volume at /data), "web" (a writable bind mount at /site)');
+    const fixed = project
+      .replace('[/data]', `[/data], ${printed(message, /such as "(.*?)"/)}`)
+      .replace(':/site', `:/site${printed(message, /only read needs "(.*?)"/)}`);
+    shell.save('compose.yaml', fixed);
+    t.strictSame(await placement(shell), { db: 'h1', web: 'h1 h2' });
   },
 
   async 'a file that Compose does not find by itself'(t, open) {

@@ -114,14 +114,14 @@ function volumePath({ volumes }: Project, key: string): string | undefined {
 }
 
 /** /var/run is a link to /run. */
-function normalised(path: string): string {
+export function normalised(path: string): string {
   return posix
     .normalize(path)
     .replace(/(?<=.)\/$/, '')
     .replace(/^\/var\/run(?=\/|$)/, '/run');
 }
 
-function isSystemPath(path: string): boolean {
+export function isSystemPath(path: string): boolean {
   return SYSTEM_DIRECTORIES.has(path) || SYSTEM_TREES.some((tree) => tree.test(path)) || isEngineSocket(path);
 }
 

@@ -38,16 +38,58 @@ void tap.test('the services of this host get only the labels that they lack', as
   });
 });
 
-void tap.test('the services of other hosts are disabled', async (t) => {
+void tap.test('a service of another host is replaced as a whole', async (t) => {
   const text = textFor({
-    constructor: on('b'),
-    built: { ...on('b'), build: { context: '.' } },
-    sidecar: { ...on('b'), network_mode: 'service:built', ipc: 'service:built', volumes_from: ['built:ro'] },
+    db: { ...on('b'), image: 'postgres', volumes: [{ type: 'volume', source: 'data' }] },
+    debug: { ...on('b'), profiles: ['no'], depends_on: { db: { condition: 'x', required: false } } },
   });
-  const { services } = read(text);
-  t.strictSame(services['constructor'], { scale: 0, deploy: { replicas: 0 }, pull_policy: 'never' });
-  t.strictSame(services['built'], { scale: 0, deploy: { replicas: 0 } });
-  t.match(text, 'network_mode: none\n    ipc: !reset null\n    volumes_from: !reset null\n');
+  const placeholder = {
+    image: 'overlayd.invalid/service-of-another-host',
+    pull_policy: 'never',
+    scale: 0,
+    deploy: { replicas: 0 },
+    network_mode: 'none',
+  };
+  t.strictSame(read(text).services, {
+    db: placeholder,
+    debug: {
+      ...placeholder,
+      profiles: ['no'],
+      depends_on: { db: { condition: 'service_started', required: false } },
+    },
+  });
+  t.match(text, '  db: !override\n');
+  t.match(textFor({ constructor: on('b') }), '  constructor: !override\n');
+});
+
+void tap.test('a service that has moved away keeps its hook for the stop', async (t) => {
+  const db = { ...on('b'), image: 'db', user: 'db', pre_stop: [{ command: ['flush'] }], profiles: ['all'] };
+  const removed = Array.from(textFor({ db }).matchAll(/(\w+): !reset/g), ([, key]) => key!);
+  t.strictSame(removed.sort(), ['env_file', 'label_file', 'networks', 'user']);
+});
+
+void tap.test('a service of another host keeps its build only for a service of this host', async (t) => {
+  const builders = (local: object): string[] => {
+    const { services } = read(
+      textFor({
+        local: { ...on('a'), ...local },
+        app: { ...on('b'), image: 'app', build: { additional_contexts: { from: 'service:base' } } },
+        base: { ...on('b'), build: {} },
+      }),
+    );
+    return ['app', 'base'].filter((name) => !('image' in services[name]!));
+  };
+  const cases: [local: object, builders: string[]][] = [
+    [{ image: 'nginx', depends_on: { app: {} } }, []],
+    [{ image: 'app:2' }, []],
+    [{ image: 'app', build: {} }, []],
+    [{ image: 'docker.io/library/app:latest' }, ['app', 'base']],
+    [{ image: 'nginx', volumes: [{ type: 'image', source: 'shop-base' }] }, ['base']],
+    [{ build: { args: { BASE: 'shop-base' } } }, ['base']],
+    [{ build: { dockerfile_inline: 'from shop-base AS first\nCOPY app /' } }, ['base']],
+    [{ build: { dockerfile_inline: 'FROM scratch\nCOPY --from=shop-base / /' } }, ['base']],
+  ];
+  for (const [local, expected] of cases) t.strictSame(builders(local), expected, JSON.stringify(local));
 });
 
 void tap.test('a file name stays in its comment', async (t) => {

@@ -50,6 +50,7 @@ void tap.test('each error names its cause', async (t) => {
     [{ 'x-hosts': null }, on('a'), /but is null/],
     [{ 'x-hosts': ['a', { b: 1 }] }, {}, /must list at least one host/],
     [{ 'x-host': ['b'] }, on('a'), /has the key "x-host" instead of x-hosts/],
+    [on('a'), { jobs: { backup: on('a') } }, /has "jobs", which overlayd cannot place: backup/],
     [{ deploy: on('b') }, on('a'), /has x-hosts under "deploy"/],
     [on('\u001B[2J'), {}, /the host "\uFFFD\[2J"/],
   ];
