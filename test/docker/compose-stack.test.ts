@@ -122,7 +122,10 @@ async function checkStack(t: Test, bed: Bed): Promise<void> {
   await a.must(printed(stderr, /"edge" \(on h1\) asks Swarm.*?run "(overlayd .*?)"/));
   edge.volumes.push(printed(stderr, /add "(\S+)" to the volumes of "edge"/));
   t.match(stderr, 'remove --providers.swarm; rename --providers.swarm.exposedByDefault to');
-  edge.command = [printed(stderr, /the flag "(.*?)"/), `${printed(stderr, /rename \S+ to (\S+)\./)}=false`];
+  edge.command = [
+    printed(stderr, /Traefik's (--\S+) to its command/),
+    `${printed(stderr, /rename \S+ to (\S+)\./)}=false`,
+  ];
   const restart = parse(printed(stderr, /stay down .*? Add "(.*?)"/)) as object;
   for (const service of Object.values(services)) Object.assign(service, restart);
   saveOnBoth(bed, project);
@@ -189,7 +192,7 @@ async function checkProxies(t: Test, bed: Bed): Promise<void> {
   await a.must(printed(stderr, /behind "socket-proxy".*misses containers of "web".*?run "(overlayd .*?)"/));
   for (const [name, proxy] of Object.entries({ flags, variables, file }))
     proxy.volumes.push(printed(stderr, new RegExp(`add "(\\S+)" to the volumes of "${name}"`)));
-  flags.command = [printed(stderr, /the flag "(.*?)" in place of/)];
+  flags.command = [printed(stderr, /Traefik's (--\S+) to its command in place of/)];
   variables.environment.push(printed(stderr, /the variable "(.*?)"/));
   a.save('traefik.yml', printed(stderr, /set "(.*?)" in its configuration file/));
   saveOnBoth(bed, project);

@@ -1,7 +1,7 @@
 /** Reads the `deploy.placement.constraints` of a project's services. */
-import { listed } from '../../platform/base/findings/limits.ts';
 import { knownHost, placementError } from './known-hosts.ts';
 import type { Project } from './project.ts';
+import { servicesThat } from './service-groups.ts';
 import { STACK_KEY } from './swarm/stack-file.ts';
 
 const CONSTRAINT = /^\s*([\w.-]+)\s*(==|!=)\s*(\S+)\s*$/;
@@ -39,18 +39,20 @@ export function readConstraints({ services }: Project, known: readonly string[])
 
 /** The constraints may be the only sign of a stack file, so the fix declares the file as one. */
 function refusal(refused: ReadonlyMap<string, readonly string[]>, host: string): Error {
-  const list = Array.from(
-    refused,
-    ([text, names]) =>
-      `"${text}" of ${listed(
-        names.map((name) => `"${name}"`),
-        Infinity,
-      )}`,
-  );
+  const list = Array.from(refused, ([text, names]) => {
+    const services = servicesThat(
+      names.map((name) => ({ name })),
+      'has',
+      'have',
+      Infinity,
+    );
+    return `${services} the constraint "${text}"`;
+  });
+  const it = refused.size === 1 ? 'it' : 'each';
   const [example] = [...refused.values()].flat();
   const service = `{ x-hosts: ${host}, deploy: { placement: { constraints: !reset [] } } }`;
   return placementError(
-    `overlayd can place a service only by node.hostname, and not by ${list.join('; ')}`,
-    `Replace these constraints with x-hosts, and add "${STACK_KEY}: true" at the top. To leave the file as it is, give both it and a second file with -f, which has an entry like this one for each service: { ${STACK_KEY}: true, services: { ${example}: ${service} } }`,
+    `${list.join('; ')}, but overlayd knows only node.hostname with == or !=`,
+    `Replace ${it} with "node.hostname == ${host}", or with x-hosts and "${STACK_KEY}: true" at the top of the file. To leave the file as it is, give both it and a second file with -f, which has an entry like this one for each service: { ${STACK_KEY}: true, services: { ${example}: ${service} } }`,
   );
 }

@@ -497,7 +497,7 @@ rootTest('overlayd compose', testbedProblem()?.message ?? composeProblem(), asyn
 
   await t.test('the lines that create and correct the networks of a stack file', async (t) => {
     const stack = (settings: string): string => `services:
-  db: { image: a, networks: [back], deploy: { placement: { constraints: [node.hostname == h1] } } }
+  db: { image: a, restart: always, networks: [back], deploy: { placement: { constraints: [node.hostname == h1] } } }
 networks:
   back: { driver: overlay, attachable: true, ${settings} }
 `;

@@ -107,7 +107,7 @@ function outsideProxyWarning(deployment: Deployment, adminSocket: string): strin
   const steps = networkSteps(routed, [], network, deployment);
   if (steps.length === 0) return [];
   return [
-    `${servicesThat(routed, 'has', 'have')} routes for Traefik, but a Traefik that asks Swarm does not find the containers of Compose. To make it see them, ${steps.join('; ')}; attach Traefik to network "${network.name}"; add "${viewMount(adminSocket, network)}" to its volumes; give it the flag "${TRAEFIK_FLAG}", and repeat its settings for Swarm, such as exposedByDefault, under --providers.docker.`,
+    `${servicesThat(routed, 'has', 'have')} routes for Traefik, but a Traefik that asks Swarm does not find the containers of Compose. To make it see them, ${steps.join('; ')}; attach Traefik to network "${network.name}"; add "${viewMount(adminSocket, network)}" to its volumes; add Traefik's ${TRAEFIK_FLAG} to its command, and repeat its settings for Swarm, such as exposedByDefault, for the provider "docker".`,
   ];
 }
 

@@ -123,7 +123,7 @@ function traefikStep(proxy: ComposeService): string {
   const hasVariables = showsProviders(proxy) && !words.some((word) => word.startsWith('--'));
   return hasVariables
     ? `set the variable "TRAEFIK_PROVIDERS_DOCKER_ENDPOINT=${VIEW_SOCKET}"${instead}`
-    : `give it the flag "${TRAEFIK_FLAG}"${instead}`;
+    : `add Traefik's ${TRAEFIK_FLAG} to its command${instead}`;
 }
 
 function readsFile(proxy: ComposeService): boolean {

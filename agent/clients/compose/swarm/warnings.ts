@@ -145,11 +145,10 @@ function ingressWarning(deployment: Deployment): string[] {
   if (byNetwork.size === 0) return [];
 
   const users = [...byNetwork.values()].flat();
-  const fixes = Array.from(byNetwork.keys(), (name) =>
-    existing.has(name)
-      ? `run "overlayd networks update ${name} --opt mesh"`
-      : `create network "${name}" with "--opt mesh"`,
-  );
+  const fixes = Array.from(byNetwork.keys(), (name) => {
+    const when = existing.has(name) ? '' : ' once that network exists';
+    return `run "overlayd networks update ${name} --opt mesh"${when}`;
+  });
   return [
     `the ports of ${quotedNames(users)} open only on the service's own hosts, whereas Swarm opens them on all. If that is enough, give them "mode: host". To open the other ports of a network on all hosts, ${fixes.join(', and ')}.`,
   ];

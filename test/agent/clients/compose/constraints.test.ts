@@ -19,8 +19,13 @@ void tap.test('one error lists all other constraints', async (t) => {
   };
   t.throws(() => placed(services), {
     code: 'OVL_COMPOSE_PLACEMENT',
-    message:
-      'overlayd can place a service only by node.hostname, and not by "node.role == manager" of "panel", "db"; "node.labels.disk != hdd" of "db"; "node.platform.os == windows" of "iis"; "node.platform.os != linux" of "iis"; "node.hostname = a" of "iis"',
+    message: [
+      'services "panel", "db" have the constraint "node.role == manager"',
+      'service "db" has the constraint "node.labels.disk != hdd"',
+      'service "iis" has the constraint "node.platform.os == windows"',
+      'service "iis" has the constraint "node.platform.os != linux"',
+      'service "iis" has the constraint "node.hostname = a", but overlayd knows only node.hostname with == or !=',
+    ].join('; '),
   });
 });
 

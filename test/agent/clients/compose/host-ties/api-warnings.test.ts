@@ -12,13 +12,13 @@ const DISCOVERY = { shop: { labels: { 'overlayd.discovery': 'true' } } };
 void tap.test('a proxy with the socket', async (t) => {
   t.equal(
     warningsOf({ edge: { ...TRAEFIK, ...SOCKET }, app: APP, db: on('b') }),
-    `the proxy "edge" (on a) finds its routes through Docker's socket, which shows only one host, so it misses containers of "app" (on b). To make it see all hosts, run "overlayd networks update shop --opt discovery"; add "/run/overlayd/discovery/shop:/view:ro" to the volumes of "edge"; give it the flag "--providers.docker.endpoint=unix:///view/docker.sock".`,
+    `the proxy "edge" (on a) finds its routes through Docker's socket, which shows only one host, so it misses containers of "app" (on b). To make it see all hosts, run "overlayd networks update shop --opt discovery"; add "/run/overlayd/discovery/shop:/view:ro" to the volumes of "edge"; add Traefik's --providers.docker.endpoint=unix:///view/docker.sock to its command.`,
   );
   const forms = [bind('/var/run'), bind('/run/user/1000/podman/podman.sock'), { use_api_socket: true }];
   for (const form of forms)
     t.match(warningsOf({ edge: { ...TRAEFIK, ...form }, app: APP }), 'the proxy "edge"');
   const unknown = { ...on('a'), ...SOCKET, image: 'own', command: ['start'] };
-  t.match(warningsOf({ proxy: unknown, app: APP }), /the proxy "proxy".*"app".*give it the flag/);
+  t.match(warningsOf({ proxy: unknown, app: APP }), /the proxy "proxy".*"app".*to its command/);
 
   t.match(warningsOf({ edge: { ...TRAEFIK, ...SOCKET }, app: { ...APP, ...on('a', 'b') } }), 'misses');
   t.equal(warningsOf({ edge: { ...TRAEFIK, ...SOCKET }, app: { ...APP, ...on('a') }, db: on('b') }), '');

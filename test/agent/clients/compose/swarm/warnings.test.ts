@@ -65,7 +65,7 @@ void tap.test('ports of the routing mesh', async (t) => {
   t.match(inStack({ ports }), /the ports of "web" open only.*"overlayd networks update shop --opt mesh"/);
   t.match(
     inStack({ ports }, { networks: { default: { name: 'new' } } }),
-    'create network "new" with "--opt mesh"',
+    'update new --opt mesh" once that network exists',
   );
   t.equal(inStack({ ports, ...on('a', 'b') }), '');
   t.equal(inStack({ ports: [{ ...ports[0], mode: 'host' }] }), '');
