@@ -7,9 +7,9 @@
  * A claim says at which of its candidates (address.ts) a name is on the claiming host. Every host moves the
  * name to the highest position that it hears of, so claims need no order and no clock.
  *
- * One claim for a name is enough. The two attached hosts whose names sort first announce all their names.
- * Another host announces a name only if it is beyond the first candidate, and no host that sorts before it
- * has announced that position.
+ * One claim for a name is enough. A host announces all its names, unless two live hosts that sort before it
+ * have claims. It then announces a name only if that is beyond the first candidate, and none of the earlier
+ * hosts has announced the position. A host that only reads the network's records has no claims.
  */
 import { ByteReader, ByteWriter, WireError, toHex } from '../bytes.ts';
 import type { Family } from '../prefix.ts';
@@ -50,12 +50,13 @@ export class AddressClaims {
     });
   }
 
-  /** Replaces this host's records with those of `own` that the other hosts need. */
-  announce(now: number, own: readonly AddressClaim[]): void {
+  /** Replaces this host's records with those of `own` that the other hosts need, and returns these. */
+  announce(now: number, own: readonly AddressClaim[]): AddressClaim[] {
     const before = this.#announced;
     this.#announced = new Map();
 
-    for (const claim of this.#needed(own).slice(0, ADDRESS_CLAIMS_MAX / 2)) {
+    const needed = this.#needed(own).slice(0, ADDRESS_CLAIMS_MAX / 2);
+    for (const claim of needed) {
       const key = new ByteWriter(9).u8(claim.family).u64(nameHash(claim.name)).finish();
       const value = new ByteWriter().varint(claim.position).text(claim.name).finish();
       this.#state.put(now, this.#vni, TABLE.serviceAddress, key, value);
@@ -63,16 +64,16 @@ export class AddressClaims {
     }
     for (const [hex, key] of before)
       if (!this.#announced.has(hex)) this.#state.delete(now, this.#vni, TABLE.serviceAddress, key);
+    return needed;
   }
 
   #needed(own: readonly AddressClaim[]): AddressClaim[] {
     if (own.length === 0) return [];
     const earlier = new Set(this.#state.interested(this.#vni).filter((host) => host < this.#self));
-    if (earlier.size < ANNOUNCERS) return [...own];
+    const claims = this.ofOthers().filter(({ owner }) => earlier.has(owner));
+    if (new Set(claims.map(({ owner }) => owner)).size < ANNOUNCERS) return [...own];
 
-    const known = new Set(
-      this.ofOthers().flatMap((claim) => (earlier.has(claim.owner) ? textOf(claim) : [])),
-    );
+    const known = new Set(claims.map(textOf));
     return own.filter((claim) => claim.position > 0 && !known.has(textOf(claim)));
   }
 }

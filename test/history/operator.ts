@@ -5,6 +5,7 @@ import type { Test } from 'tap';
 import { clusterApi } from '../../agent/cluster/enrolment/api.ts';
 import type { RouteSpec } from '../../agent/platform/api/route.ts';
 import { attachmentsApi } from '../../agent/runtimes/attachments/api.ts';
+import type { AttachRequest } from '../../agent/runtimes/attachments/schemas.ts';
 import { Host } from './host.ts';
 import type { Daemon } from './host.ts';
 import { loadProgram } from './program.ts';
@@ -105,11 +106,11 @@ export class Operator {
   }
 
   /** Starts a container, and returns its address. */
-  async run(host: Host, network = 'red'): Promise<string> {
+  async run(host: Host, network = 'red', more: Partial<AttachRequest> = {}): Promise<string> {
     const container = `box${++this.#containers}`;
     const netns = `/run/netns/${container}`;
     host.machine.namespaces.add(netns);
-    const request = { runtime: 'test', network, container, interface: 'eth0', netns };
+    const request = { runtime: 'test', network, container, interface: 'eth0', netns, ...more };
     return (await this.ask(host, attachmentsApi.add, request)).addresses[0]!.cidr;
   }
 

@@ -195,7 +195,6 @@ export const MODULES: Record<string, Record<string, unknown>> = {
       });
     },
   },
-  'overlay/services/feature': { ServicesFeature: inert },
   'runtimes/attachments/container-interface': {
     checkNameIsFree: nothing,
     bringLoopbackUp: nothing,

@@ -5,11 +5,14 @@
  * The ranges of Docker's own IPAM are in the allocation records. Other such addresses are known only to one
  * host: its configured `ip-range`, auxiliary addresses, and static addresses, also of stopped containers. A
  * host announces those inside the block in table 31, under the pool's key, as CIDRs separated by spaces.
+ *
+ * A host allocates its first container's address before it has the network's records. The hosts that claim
+ * virtual IPs therefore also announce them in table 31, as a bitmap under the pool's key and one more byte.
  */
 import { encodeText, toHex } from '../../../proto/bytes.ts';
 import { blockText, holds, intersect, merge, parseAddress, parseBlock } from '../../../proto/ipam/block.ts';
 import type { Block } from '../../../proto/ipam/block.ts';
-import { serviceBlockOf } from '../../../proto/ipam/service-block.ts';
+import { decodeBitmap, encodeBitmap, serviceBlockOf } from '../../../proto/ipam/service-block.ts';
 import type { Family } from '../../../proto/prefix.ts';
 import type { AddressSpace } from '../../../proto/services/address.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
@@ -31,6 +34,14 @@ export interface ServiceBlocksOptions {
   readonly isOlder: (host: string) => boolean;
 }
 
+/** The virtual IPs of one network on this host. */
+export interface VirtualIps {
+  readonly held: ReadonlySet<string>;
+  /** Those that this host tells the other hosts' pools. */
+  readonly announced: readonly string[];
+}
+
+const BITMAP_SUFFIX = 1;
 /** With the longest IPv6 prefixes, this many fit into a record. */
 const CIDRS_MAX = 20;
 
@@ -39,8 +50,9 @@ export class ServiceBlocks {
   readonly changed = new Signal();
   readonly #options: ServiceBlocksOptions;
   /** The virtual IPs of the attached networks that have services, by their ID. */
-  #virtual: ReadonlyMap<string, ReadonlySet<string>> = new Map();
-  readonly #fed = new WeakMap<NetworkPool, ReadonlySet<string> | undefined>();
+  #virtual: ReadonlyMap<string, VirtualIps> = new Map();
+  /** What each pool's virtual IPs were last computed from. */
+  readonly #fed = new WeakMap<NetworkPool, readonly unknown[]>();
   /** The keys of this host's records, by their hex text. */
   #announced = new Map<string, Uint8Array>();
   #fingerprint = '';
@@ -66,14 +78,15 @@ export class ServiceBlocks {
     });
   }
 
-  setVirtual(virtual: ReadonlyMap<string, ReadonlySet<string>>): void {
+  setVirtual(virtual: ReadonlyMap<string, VirtualIps>): void {
     this.#virtual = virtual;
     this.#feed();
+    this.#announce();
     this.#fingerprint = this.#currentFingerprint();
   }
 
   isVirtual(id: string, ip: string): boolean {
-    return this.#virtual.get(id)?.has(ip) === true;
+    return this.#virtual.get(id)?.held.has(ip) === true;
   }
 
   /** Call when the pools, the members or the records of table 31 may have changed. */
@@ -89,11 +102,27 @@ export class ServiceBlocks {
   #feed(): void {
     for (const networkPool of this.#options.pools.pools()) {
       const { network, family, pool } = networkPool;
-      const ips = this.#virtual.get(network.id);
-      if (this.#fed.get(networkPool) === ips) continue;
-      this.#fed.set(networkPool, ips);
-      pool.space.setVirtual(new Set([...(ips ?? [])].flatMap((ip) => parseAddress(ip, family) ?? [])));
+      const block = pool.space.serviceBlock;
+      if (block === undefined) continue;
+
+      const own = this.#virtual.get(network.id)?.held;
+      const bitmaps = this.#valuesOfOthers(networkPool, bitmapKey(networkPool));
+      const [before, inputs] = [this.#fed.get(networkPool), [own, ...bitmaps]];
+      if (before?.length === inputs.length && inputs.every((each, index) => each === before[index])) continue;
+
+      this.#fed.set(networkPool, inputs);
+      const others = bitmaps.flatMap((bitmap) => decodeBitmap(block, bitmap));
+      pool.space.setVirtual(new Set([...addressesOf([...(own ?? [])], family), ...others]));
     }
+  }
+
+  /** A worker's record counts only for a network that the worker may use. */
+  #valuesOfOthers({ pool, network }: NetworkPool, key: Uint8Array): Uint8Array[] {
+    const { state } = this.#options;
+    return state
+      .claims(0, TABLE.reservedAddresses, toHex(key))
+      .filter(({ owner }) => owner !== pool.view.self && state.rights.mayUseNetwork(owner, network.name))
+      .map(({ value }) => value);
   }
 
   #currentFingerprint(): string {
@@ -107,16 +136,26 @@ export class ServiceBlocks {
     const before = this.#announced;
     this.#announced = new Map();
 
-    for (const networkPool of this.#options.pools.pools()) {
-      const blocks = this.#ownReservations(networkPool).slice(0, CIDRS_MAX);
-      if (blocks.length === 0) continue;
-      const key = networkPool.pool.options.pool;
-      const text = blocks.map((block) => blockText(block, networkPool.family)).join(' ');
-      state.put(now, 0, TABLE.reservedAddresses, key, encodeText(text));
+    for (const [key, value] of this.#options.pools.pools().flatMap((pool) => this.#recordsOf(pool))) {
+      state.put(now, 0, TABLE.reservedAddresses, key, value);
       this.#announced.set(toHex(key), key);
     }
     for (const [hex, key] of before)
       if (!this.#announced.has(hex)) state.delete(now, 0, TABLE.reservedAddresses, key);
+  }
+
+  #recordsOf(networkPool: NetworkPool): [key: Uint8Array, value: Uint8Array][] {
+    const { pool, network, family } = networkPool;
+    const records: [Uint8Array, Uint8Array][] = [];
+
+    const reserved = this.#ownReservations(networkPool).slice(0, CIDRS_MAX);
+    const text = reserved.map((block) => blockText(block, family)).join(' ');
+    if (text !== '') records.push([pool.options.pool, encodeText(text)]);
+
+    const block = pool.space.serviceBlock;
+    const virtual = addressesOf(this.#virtual.get(network.id)?.announced ?? [], family);
+    if (block && virtual.length > 0) records.push([bitmapKey(networkPool), encodeBitmap(block, virtual)]);
+    return records;
   }
 
   /** The record omits the addresses that overlayd has chosen, so that it does not change with every start. */
@@ -134,14 +173,13 @@ export class ServiceBlocks {
   }
 
   #reservedIn(networkPool: NetworkPool, block: Block): Pick<AddressSpace, 'reserved' | 'olderHosts'> {
-    const { state, isOlder } = this.#options;
-    const { pool, network, family, gateway } = networkPool;
+    const { isOlder } = this.#options;
+    const { pool, family, gateway } = networkPool;
     const owners = pool.view.owners().map(({ name, record }) => ({ name, ...record.allocation }));
     const older = owners.filter(({ name, own }) => intersect(own, [block]).length > 0 && isOlder(name));
-    const announced = state
-      .claims(0, TABLE.reservedAddresses, toHex(pool.options.pool))
-      .filter(({ owner }) => owner !== pool.view.self && state.rights.mayUseNetwork(owner, network.name))
-      .flatMap(({ value }) => blocksOf(String.fromCharCode(...value).split(' ', CIDRS_MAX), family));
+    const announced = this.#valuesOfOthers(networkPool, pool.options.pool).flatMap((value) =>
+      blocksOf(String.fromCharCode(...value).split(' ', CIDRS_MAX), family),
+    );
 
     const reserved = merge([
       ...[gateway, ...pool.space.used].filter((address) => holds(block, address)).map(single),
@@ -152,6 +190,14 @@ export class ServiceBlocks {
     ]);
     return { reserved: intersect(reserved, [block]), olderHosts: older.map(({ name }) => name).sort() };
   }
+}
+
+function bitmapKey({ pool }: NetworkPool): Uint8Array {
+  return Uint8Array.of(...pool.options.pool, BITMAP_SUFFIX);
+}
+
+function addressesOf(ips: readonly string[], family: Family): bigint[] {
+  return ips.flatMap((ip) => parseAddress(ip, family) ?? []);
 }
 
 function single(address: bigint): Block {

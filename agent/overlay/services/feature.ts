@@ -257,14 +257,7 @@ export class ServicesFeature implements Feature {
     cache.saveVipHolders(new Map(all.map(({ vni, names }) => [vni, names.stored()])));
 
     const inUse = all.filter(({ names }) => names.services.size + names.held.size > 0);
-    blocks.setVirtual(
-      new Map(
-        inUse.map(({ id, names }) => [
-          id,
-          new Set(names.held.values().flatMap(({ addresses }) => addresses)),
-        ]),
-      ),
-    );
+    blocks.setVirtual(new Map(inUse.map(({ id, names }) => [id, names.virtualIps()])));
   }
 
   #all(): NetworkService[] {

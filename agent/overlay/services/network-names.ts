@@ -8,6 +8,7 @@ import type { FormerName } from '../../../proto/services/former-range.ts';
 import type { Service } from '../../../proto/services/services.ts';
 import { StableAddresses } from '../../../proto/services/stable-addresses.ts';
 import type { BalancedName, BalancedNames } from '../../../proto/services/stable-addresses.ts';
+import type { VirtualIps } from '../ipam/service-blocks.ts';
 import type { ChosenView } from './chosen-view.ts';
 import type { VipHolders } from './names-file.ts';
 
@@ -36,6 +37,7 @@ export class NetworkNames {
   /** Until 0.10.0: the virtual IPs of 0.8.0, for as long as a container from that time runs. */
   #formerNames: readonly FormerName[];
   #former = new Map<string, BalancedName>();
+  #announcedNames: ReadonlySet<string> = new Set();
 
   constructor(vni: number, options: NetworkNamesOptions, restored: VipHolders) {
     this.#options = options;
@@ -91,7 +93,20 @@ export class NetworkNames {
 
   /** Tells the other hosts the addresses of the last `update`. */
   announce(now: number): void {
-    this.#claims.announce(now, this.#names.claims);
+    this.#announcedNames = new Set(this.#claims.announce(now, this.#names.claims).map(({ name }) => name));
+  }
+
+  /** A name that has moved has further addresses, which only this host may hold. */
+  virtualIps(): VirtualIps {
+    const held = [...this.held.values()];
+    const announced = held.filter(
+      ({ name, addresses }) =>
+        this.#announcedNames.has(name) || addresses.length > (this.spaces?.length ?? 0),
+    );
+    return {
+      held: new Set(held.flatMap(({ addresses }) => addresses)),
+      announced: announced.flatMap(({ addresses }) => addresses),
+    };
   }
 
   withdraw(now: number): void {

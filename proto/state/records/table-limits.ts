@@ -34,8 +34,8 @@ export const TABLE_LIVE_MAX: ReadonlyMap<number, number> = new Map<number, numbe
   [TABLE.configuredEncryption, 8_192],
   // After a restart, the previous claims remain until the marker (services/address-claims.ts).
   [TABLE.serviceAddress, ADDRESS_CLAIMS_MAX],
-  // One for each pool of the most networks (agent/overlay/ipam/service-blocks.ts).
-  [TABLE.reservedAddresses, 8_192],
+  // Two for each pool of the most networks (agent/overlay/ipam/service-blocks.ts).
+  [TABLE.reservedAddresses, 16_384],
 ]);
 
 /** For our own log. */
