@@ -91,6 +91,8 @@ const CONDITIONS = {
   publish: hasNetwork,
   unpublish: hasNetwork,
   run: hasNetwork,
+  scale: hasNetwork,
+  resolve: hasContainer,
   alias: hasContainer,
   down: hasContainer,
   block: hasNetwork,

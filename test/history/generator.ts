@@ -31,6 +31,10 @@ const CREATE =
   'create H N (|encrypted=false|policy=labels|policy=labels encrypted=false|mesh=true|host-gateway=false)';
 const RUN = 'run H N BOX (|||||10)';
 const APPLY = `apply H N ${OPTION} (|rule=PORT|rule=PORT) (|port=PORT) (|||encrypted) (||prune)`;
+/** These names and the alias of all containers have the same first candidate for their virtual IP. */
+const NAME = '(proxy|web7|git7)';
+/** That candidate and the next two. */
+const CANDIDATE = '(170|170|171|172)';
 const PUBLISH = `${RUN}; publish H N PORT`;
 
 /** The moves on the two sides of a partition. */
@@ -44,6 +48,8 @@ const CONFLICTS: readonly (readonly [Move, Move])[] = [
   [RUN, `down H N; rm H N; ${CREATE}; ${RUN}`],
   [`divert H N (O|O H); ${RUN}`, `(divert H N O|divert H N|purge H N); ${CREATE}; ${RUN}`],
   [RUN, RUN],
+  ['scale H N proxy 2; resolve H N', 'scale H N web7 2; resolve H N'],
+  [`scale H N ${NAME} 2; resolve H N`, `run H N BOX ${CANDIDATE}; scale H N ${NAME} (1|2); resolve H N`],
   [APPLY, `(apply H N policy=deny rule=PORT|apply H N prune|update H N policy=labels|rules H N PORT)`],
 ];
 
@@ -71,7 +77,9 @@ const DECISIONS: readonly Move[] = [
   `apply H N policy=labels rule=PORT port=PORT; ${RUN}; apply H N policy=deny (prune|rule=PORT)`,
   `apply H green ${OPTION} rule=PORT (|port=PORT); run H green BOX`,
   'block H N',
-  'create H green; attach H green; (restart|reboot) H; wait 12; detach H green',
+  `${RUN}; scale H N git7 2; resolve H N; wait 3; scale H N git7 (0|1); scale ANY N ${NAME} 2`,
+  `scale H N ${NAME} 2; resolve H N; wait 12; run ANY N BOX ${CANDIDATE}; resolve H N`,
+  'create H green; update H green policy=off; attach H green; (restart|reboot) H; wait 12; detach H green',
 ];
 
 const MISHAPS: readonly Move[] = [
@@ -167,7 +175,7 @@ const CRASH_RATES = [0, 5, 5, 15];
 const CRASH = '(crash|blackout|blackout) (1|2|3|4|5|6|8|11|99|99|99|99)';
 /** These verbs are no commands, or themselves end or suspend the host's membership. */
 const WITHOUT_CRASH =
-  /^(wait|heal|cut|kill|stop|start|restart|rename|reboot|damage|clock|backup|restore|reinstall|replace|checkpoint|knock|leave|reset)\b/;
+  /^(wait|heal|cut|kill|stop|start|restart|rename|reboot|damage|clock|backup|restore|reinstall|replace|checkpoint|knock|leave|reset|resolve)\b/;
 
 const NEWCOMERS = ['d', 'f', 'g', 'h', 'i', 'j', 'k', 'l', 'm', 'n', 'o'];
 const HOSTS_MAX = 5;
@@ -269,6 +277,7 @@ export class HistoryGenerator {
     }
     if (early !== undefined) yield* this.#play('restart H; clock H 0', early);
     yield 'wait 12';
+    for (const name of names) if (isPossible(this.#world, `resolve ${name} red`)) yield `resolve ${name} red`;
   }
 
   /** Returns a host of each side. */

@@ -33,6 +33,7 @@ import type { Scheduler } from './process.ts';
 import type { Program } from './program.ts';
 import { Broken, NETWORKS, Promises } from './promises.ts';
 import { STEPS, join, noteWorker, start } from './steps.ts';
+import { VirtualIps } from './virtual-ips.ts';
 import { Refusal, World } from './world.ts';
 
 export interface RunOptions {
@@ -143,6 +144,7 @@ export async function shrink(history: string, failure: Error, options: RunOption
 class Run {
   readonly world: World;
   readonly #promises: Promises;
+  readonly #virtualIps: VirtualIps;
   readonly #directory: string;
   readonly #options: RunOptions;
 
@@ -151,7 +153,11 @@ class Run {
     this.#options = options;
     this.world = new World(seed);
     this.#promises = new Promises(this.world);
-    this.world.check = () => this.#promises.check();
+    this.#virtualIps = new VirtualIps(this.world);
+    this.world.check = async () => {
+      await this.#promises.check();
+      this.#virtualIps.checkLookups();
+    };
   }
 
   async form(names: readonly string[]): Promise<void> {
@@ -209,7 +215,8 @@ class Run {
     }
 
     const newHost = (other: string): Host => this.#newHost(other);
-    const context = { world, promises: this.#promises, host: world.host(name)!, newHost };
+    const judges = { promises: this.#promises, virtualIps: this.#virtualIps };
+    const context = { world, ...judges, host: world.host(name)!, newHost };
     const take = (): unknown => STEPS[verb as Verb](context, ...words);
     const result = await (interruption ? runInterrupted(context, interruption, take) : take());
     // A newcomer is most vulnerable before its first gossip.
@@ -231,6 +238,7 @@ class Run {
     await this.#completeRevocations();
     await this.#rejoinStrayWorkers();
     await this.#promises.checkAgreement();
+    await this.#virtualIps.checkAgreement();
     await this.#options.inspect?.(world, (line) => this.step(line));
 
     for (const { name } of world.hosts)

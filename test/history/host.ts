@@ -152,6 +152,8 @@ export class Host {
     const { program } = this;
     const log = logTo(this.#options.onLog);
     const { config } = await this.#loadConfig();
+    // The program still has the writer of a killed process, whose pending writes the new one must not read.
+    await new program.BackgroundWriter(this.#stateDir).close();
     const features = new program.FeatureStack(log);
     const platform = program.openPlatform({ config, descriptors: program.NO_DESCRIPTORS, features, log });
     const credentials = await program.readCredentials(platform);

@@ -7,6 +7,7 @@ export { loadConfig } from '../../agent/platform/config/load.ts';
 export { ready } from '../../agent/platform/crypto/ed25519.ts';
 export { FeatureStack } from '../../agent/platform/feature/stack.ts';
 export { NO_DESCRIPTORS } from '../../agent/platform/io/tap/descriptor-store.ts';
+export { BackgroundWriter } from '../../agent/platform/store/state-writer.ts';
 export { openCluster, readCredentials } from '../../agent/run/layers/cluster.ts';
 export { openCommands } from '../../agent/run/layers/commands.ts';
 export { openOverlay } from '../../agent/run/layers/overlay.ts';

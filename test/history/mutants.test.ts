@@ -14,6 +14,10 @@ interface Mutant {
   readonly history: string;
 }
 
+/** Both sides of a partition give one address to different services. */
+const COLLISION =
+  'cluster 1 a b; create a red; wait 12; cut b; scale a red proxy 2; resolve a red; scale b red web7 2; resolve b red';
+
 const MUTANTS: readonly Mutant[] = [
   {
     fault: 'does not sync the rules',
@@ -42,6 +46,27 @@ const MUTANTS: readonly Mutant[] = [
     change: ['wanted <= 0', 'true'],
     promise: 'available',
     history: 'cluster 1 a b c; create a red; run a red box1; wait 15; kill a; wait 15; run b red box2',
+  },
+  {
+    fault: 'ignores the virtual IPs of other hosts',
+    file: /network-names\.ts$/,
+    change: ['this.#claims.ofOthers()', '[]'],
+    promise: 'virtual',
+    history: COLLISION,
+  },
+  {
+    fault: 'releases a resolved virtual IP',
+    file: /address-holds\.ts$/,
+    change: ['each !== hold && !each.isResolved', 'each !== hold'],
+    promise: 'virtual',
+    history: COLLISION,
+  },
+  {
+    fault: 'does not restore its virtual IPs',
+    file: /network-names\.ts$/,
+    change: ['restored.held', '[]'],
+    promise: 'virtual',
+    history: `${COLLISION}; heal; wait 72; restart b`,
   },
   {
     fault: 'ignores the mode deny',

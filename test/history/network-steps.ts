@@ -130,59 +130,36 @@ export const NETWORK_STEPS = {
   unpublish: (context, name) => publish(context, name, ''),
 
   /** `run HOST NETWORK CONTAINER [LAST BYTE OF ITS FIXED ADDRESS]` */
-  async run(context, networkName, name, fixed) {
-    const { world, promises, host } = context;
-    const network = networkOn(context, networkName);
-    const netns = `/run/netns/${name}`;
-    const isFixed = fixed !== undefined;
-    const container: Container = {
-      name,
-      host,
-      network,
-      netns,
-      isFixed,
-      exceptions: world.exceptions.current,
-    };
-    if (network.removal) container.mayLoseNetwork = true;
+  run: (context, network, name, fixed) =>
+    run(context, network, { name, fixedIp: fixed && `${prefixOf(network)}.${fixed}`, service: undefined }),
 
-    const checkStart = promises.expectStart(container);
-    world.containers.push(container);
-    host.machine.namespaces.add(netns);
+  /** `scale HOST NETWORK SERVICE COUNT` sets the number of a service's containers on the host. */
+  async scale(context, network, service, count) {
+    const { world, host } = context;
+    const running = world.containersOn(host, network).filter((each) => each.service === service);
+    for (const container of running.slice(Number(count))) await stop(world, container);
 
-    const ips = fixed === undefined ? [] : [`${prefixOf(networkName)}.${fixed}`];
-    const request = {
-      runtime: 'test',
-      network: networkName,
-      container: name,
-      name,
-      interface: 'eth0',
-      netns,
-    };
-
-    const result = await world.attempt(host, (daemon) =>
-      daemon.api(attachmentsApi.add, { ...request, ips, groups: 'db', aliases: [SERVICE] }),
-    );
-    checkStart(result instanceof Refusal ? result : undefined);
-    if (result instanceof Refusal) {
-      forget(world, container);
-      return result;
+    for (let index = running.length; index < Number(count); index++) {
+      const name = `${network}-${service}-${host.name}${Math.round(world.scheduler.now)}-${index}`;
+      const result = await run(context, network, { name, fixedIp: undefined, service });
+      if (result instanceof Refusal) return result;
     }
-
-    network.mayLackPool = false;
-    container.exceptions = [...container.exceptions, ...world.exceptions.current];
-    container.attachment = { id: result.id, ip: result.addresses[0]!.cidr.split('/')[0]! };
-    world.knowledge.learn(host.name, container);
-    promises.checkAddresses();
-    promises.checkEgress(container);
-    return container.attachment.ip;
+    return undefined;
   },
+
+  /** `resolve HOST NETWORK` lets the host's oldest container on the network resolve all services. */
+  resolve: ({ world, virtualIps, host }, name) => virtualIps.resolve(world.containersOn(host, name)[0]!),
 
   /** `alias HOST NETWORK NAME` gives the host's newest container on the network another name. */
   async alias({ world, host }, name, alias) {
     const container = world.containersOn(host, name).at(-1)!;
 
     const result = await world.command(host, (daemon) =>
-      daemon.api(attachmentsApi.describe, { aliases: [SERVICE, alias] }, container.attachment!.id),
+      daemon.api(
+        attachmentsApi.describe,
+        { aliases: [...aliasesOf(container), alias] },
+        container.attachment!.id,
+      ),
     );
     if (result instanceof Refusal) return result;
     return (container.alias = alias);
@@ -190,13 +167,7 @@ export const NETWORK_STEPS = {
 
   /** `down HOST NETWORK` ends the host's containers on the network. */
   async down({ world, host }, name) {
-    for (const container of world.containersOn(host, name)) {
-      forget(world, container);
-      const result = await world.command(host, (daemon) =>
-        daemon.api(attachmentsApi.remove, undefined, container.attachment!.id),
-      );
-      if (result instanceof Refusal) throw new Error(`${container.name} cannot end: ${result.message}`);
-    }
+    for (const container of world.containersOn(host, name)) await stop(world, container);
   },
 
   /** `block HOST NETWORK` reserves a macvlan block, as `overlayd docker-command` does. */
@@ -241,6 +212,53 @@ export const NETWORK_STEPS = {
     return undefined;
   },
 } satisfies Record<string, Step>;
+
+async function run(
+  context: Context,
+  networkName: string,
+  wanted: Pick<Container, 'name' | 'fixedIp' | 'service'>,
+): Promise<string | Refusal> {
+  const { world, promises, virtualIps, host } = context;
+  const { name, fixedIp } = wanted;
+  const network = networkOn(context, networkName);
+  const netns = `/run/netns/${name}`;
+  const container: Container = { ...wanted, host, network, netns, exceptions: world.exceptions.current };
+  if (network.removal) container.mayLoseNetwork = true;
+
+  const checkStart = promises.expectStart(container);
+  world.containers.push(container);
+  host.machine.namespaces.add(netns);
+
+  const ips = fixedIp === undefined ? [] : [fixedIp];
+  const request = { runtime: 'test', network: networkName, container: name, name, interface: 'eth0', netns };
+  const result = await world.attempt(host, (daemon) =>
+    daemon.api(attachmentsApi.add, { ...request, ips, groups: 'db', aliases: aliasesOf(container) }),
+  );
+  checkStart(result instanceof Refusal ? result : undefined);
+  if (result instanceof Refusal) {
+    forget(world, container);
+    return result;
+  }
+
+  network.mayLackPool = false;
+  container.exceptions = [...container.exceptions, ...world.exceptions.current];
+  container.attachment = { id: result.id, ip: result.addresses[0]!.cidr.split('/')[0]! };
+  world.knowledge.learn(host.name, container);
+  promises.checkAddresses();
+  promises.checkEgress(container);
+  virtualIps.noteStart(container);
+  return container.attachment.ip;
+}
+
+async function stop(world: World, container: Container): Promise<void> {
+  forget(world, container);
+  const result = await world.command(container.host, (daemon) =>
+    daemon.api(attachmentsApi.remove, undefined, container.attachment!.id),
+  );
+  if (result instanceof Refusal) throw new Error(`${container.name} cannot end: ${result.message}`);
+}
+
+const aliasesOf = ({ service }: Container): string[] => [SERVICE, ...(service ? [service] : [])];
 
 /** An empty `port` closes the mesh port. */
 function publish(context: Context, name: string, port: string): Promise<Refusal | undefined> {

@@ -23,6 +23,7 @@ export const PROJECT_ENTRY = 'zoo/web';
 
 export const PROMISES = {
   unique: 'no address has two holders',
+  virtual: 'a virtual IP leads to its service',
   closed: 'nothing closed opens',
   encrypted: 'encryption never ends in silence',
   diverted: 'outbound traffic leaves only via the egress hosts',
@@ -184,7 +185,7 @@ export class Promises {
 
         // Twins avoid each other's addresses if their creators had the same members.
         const mayCollide =
-          areTwins && (this.#separate.has(fault) || a.isFixed || b.isFixed || a.exceptions.length > 0);
+          areTwins && (this.#separate.has(fault) || a.fixedIp || b.fixedIp || a.exceptions.length > 0);
         if (!mayCollide && !mayShareAddresses(a.exceptions, a.host, b.host))
           throw new Broken('unique', fault);
 
@@ -233,7 +234,7 @@ export class Promises {
   /** Call before a container starts. Returns the check for the result. */
   expectStart(container: Container): (refusal: Refusal | undefined) => void {
     const { isWhole, roles, hosts, knowledge, scheduler } = this.#world;
-    const { host, network, isFixed } = container;
+    const { host, network, fixedIp } = container;
     // The addresses of a network that only workers have may be lost with the administrator's disk.
     const isAdministered = hosts.some((each) => roles.isAdmin(each) && knowledge.knows(each.name, network));
     const isHealthy =
@@ -249,7 +250,7 @@ export class Promises {
 
       const { code, message } = refusal;
       if (code === undefined || network.removal || (code === 'OVL_NOT_ADMIN' && mayLack)) return;
-      const mayBeTaken = isFixed && !(isWhole && message.includes('did not answer'));
+      const mayBeTaken = fixedIp !== undefined && !(isWhole && message.includes('did not answer'));
       if (mayBeTaken || (this.#hasRival(network) && CONFLICT_CODES.includes(code))) return;
       if (!isWhole && this.#areRangesFull(host, network)) return;
       if (isHealthy) throw new Broken('available', `${describe(container)} was refused: ${message}`);

@@ -1,11 +1,13 @@
 /** What every step of a history (steps.ts) gets. */
 import type { Host } from './host.ts';
 import type { Promises } from './promises.ts';
+import type { VirtualIps } from './virtual-ips.ts';
 import type { World } from './world.ts';
 
 export interface Context {
   readonly world: World;
   readonly promises: Promises;
+  readonly virtualIps: VirtualIps;
   readonly host: Host;
   readonly newHost: (name: string) => Host;
 }

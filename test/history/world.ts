@@ -30,7 +30,9 @@ export interface Container {
   readonly host: Host;
   readonly network: Network;
   readonly netns: string;
-  readonly isFixed: boolean;
+  readonly fixedIp: string | undefined;
+  /** The service that it belongs to, besides that of all containers. */
+  readonly service: string | undefined;
   /** The exceptions that applied while it started. */
   exceptions: readonly Exception[];
   alias?: string;
