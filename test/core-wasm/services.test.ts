@@ -278,8 +278,6 @@ void t.test('on a network without a gateway, the service is on the link', async 
     sub.same(macsOf(only(sub, h).frame), [MAC_A, ROUTER]);
     h.reset();
   }
-  h.tap(0, vnet(), arp({ senderIp: VIP[4], targetIp: VIP[4] }));
-  sub.equal(h.drops('guard-gateway'), 1, 'nobody else may claim it');
   const solicitation = { type: 135, source: CLIENT[6], target: VIP[6], option: MAC_A } as const;
   h.tap(0, vnet(), ndp({ ...solicitation, to: '33:33:ff:00:00:09', destination: 'ff02::1:ff00:9' }));
   sub.same(macsOf(only(sub, h).frame), [MAC_A, ROUTER]);

@@ -24,7 +24,9 @@ export const REMOTES = {
   4: ['10.42.1.1', '10.42.1.2', '10.42.1.3'],
   6: ['fd42::1:1', 'fd42::1:2', 'fd42::1:3'],
 } as const;
-export const VIP = { 4: '240.7.0.9', 6: 'fd8e:6f76:6c64:1:7::9' } as const;
+export const VIP = { 4: '10.42.176.9', 6: 'fd42::bfff:ffff:ffff:f009' } as const;
+/** A virtual IP of 0.8.0. */
+export const FORMER_VIP = { 4: '240.7.0.9', 6: 'fd8e:6f76:6c64:1:7::9' } as const;
 /** What this host's kernel calls its published ports. */
 export const HOST_VIP = { 4: '240.0.0.1', 6: 'fd8e:6f76:6c64::f001' } as const;
 

@@ -64,8 +64,8 @@ const AFTER_FIN = afterFin(20);
 const EMPTY = new Uint8Array();
 const OUTSIDE = { 4: '198.51.100.9', 6: '2001:db8::9' } as const;
 const VIRTUAL_IPS = {
-  service: { 4: '240.7.1.1', 6: 'fd8e:6f76:6c64:1:7::101' },
-  'second service': { 4: '240.7.1.2', 6: 'fd8e:6f76:6c64:1:7::102' },
+  service: { 4: '10.42.177.1', 6: 'fd42::bfff:ffff:ffff:f101' },
+  'second service': { 4: '10.42.177.2', 6: 'fd42::bfff:ffff:ffff:f102' },
 } as const;
 
 export class CollisionBed {

@@ -97,11 +97,11 @@ export function putGateway(
   });
 }
 
-export function bind(h: Harness, port: number, own: string, addresses: readonly string[]): void {
+export function bind(h: Harness, port: number, own: string, addresses: readonly string[], flags = 0): void {
   addresses.forEach((address, place) =>
     h.command({ op: OP_BINDING_IP, port, position: place, ip: ip(address) }),
   );
-  h.command({ op: OP_BINDING_PUT, port, count: addresses.length, mac: mac(own) });
+  h.command({ op: OP_BINDING_PUT, port, count: addresses.length, mac: mac(own), flags });
 }
 
 /** All ports are bound, and there is a link to the host. */

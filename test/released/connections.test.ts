@@ -7,11 +7,11 @@ import { OP_PORT_DEL, STATE_BOOT_SECONDS } from '../../agent/datapath/dataplane/
 import { ConnectionFile } from '../../agent/datapath/dataplane/shared/connection-file.ts';
 import { addressOf } from '../../agent/platform/io/libc.ts';
 import {
+  FORMER_VIP,
   NEIGHBOUR,
   OTHER_HOST,
   REMOTES,
   UDP,
-  VIP,
   VNI,
   answers,
   asks,
@@ -52,12 +52,12 @@ void t.test('the connection file of 44cb0b2', async (sub) => {
     build: typeof tcp | typeof udp,
     fields: Partial<TcpSpec> = {},
   ): void => {
-    h.tap(0, vnet(), build(asks(version, { flags: ACK, ...fields })).frame);
+    h.tap(0, vnet(), build(asks(version, { flags: ACK, destination: FORMER_VIP[version], ...fields })).frame);
     const there = sent(sub, h);
     sub.equal(endsOf(there).destination, shown(REMOTES[version][0]));
     const reply = answers(version, there, { flags: ACK, sourcePort: endsOf(there).destinationPort });
     h.tunnel(OTHER_HOST, vxlan(VNI, build(reply).frame));
-    sub.equal(endsOf(only(sub, h).frame).source, shown(VIP[version]));
+    sub.equal(endsOf(only(sub, h).frame).source, shown(FORMER_VIP[version]));
     h.reset();
   };
   h.command({ op: OP_PORT_DEL, port: 0 });
@@ -69,7 +69,7 @@ void t.test('the connection file of 44cb0b2', async (sub) => {
   h.tap(1, vnet(), tcp(asks(4, { ...ends, from: MAC_B, flags: ACK })).frame);
   sub.equal(endsOf(sent(sub, h)).destination, ends.destination, 'a reply returns via its ingress host');
 
-  putService(h, { service: 1, address: VIP[4], protocol: UDP });
+  putService(h, { service: 1, address: FORMER_VIP[4], protocol: UDP });
   putMember(h, 0, REMOTES[4][0], { service: 1 });
   for (let port = 1000; port < 1040; port++) continues(4, udp, { sourcePort: 6000, destinationPort: port });
   sub.equal(h.counter('balanced'), 28, 'the socket adds connections beside its old ones');

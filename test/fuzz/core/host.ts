@@ -91,7 +91,7 @@ export const FURTHER_STATIONS = [MAIN, ENCRYPTED].flatMap((network) =>
     addresses: addressesOf(network, 40 + peer),
   })),
 );
-export const ENCRYPTED_SERVICE: Addresses = { 4: '240.7.0.3', 6: 'fd8e:6f76:6c64:1:7::3' };
+export const ENCRYPTED_SERVICE = addressesOf(ENCRYPTED, 90);
 /** A network of the cluster to which this host is not attached. */
 export const OTHER_NETWORK = 9;
 /** Outside addresses whose egress host is this host, and whose egress hosts are all down. */
