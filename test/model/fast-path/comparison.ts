@@ -82,7 +82,7 @@ export class Comparison {
     if (options.hasPolicies === true) this.policies = new Policies();
     if (options.hasEgressHosts === true) this.egressSets = new EgressSets();
     if (options.hasWholeConnections === true) this.#services = new ServiceTraffic(this.#dice);
-    if (options.isOrderly === true || this.#services !== undefined) this.#apply(this.policies?.openAll());
+    if (options.isOrderly === true || this.#services !== undefined) this.apply(this.policies?.openAll());
     this.traffic = new (trafficOf(options))(this.#dice, options.routes);
   }
 
@@ -104,9 +104,7 @@ export class Comparison {
   /** Returns a description of the first difference, or undefined. */
   run(frames: number): string | undefined {
     for (let i = 0; i < frames; i++) {
-      this.#apply(
-        this.#services === undefined ? this.#nextChange() : this.#nextServiceChange(this.#services),
-      );
+      this.apply(this.#services === undefined ? this.#nextChange() : this.#nextServiceChange(this.#services));
       const { connection, arrival } = (this.#services ?? this.traffic).next();
       const difference = this.#compare(connection, arrival);
       if (difference !== undefined)
@@ -115,7 +113,8 @@ export class Comparison {
     return undefined;
   }
 
-  #apply(change: Change | undefined): void {
+  /** Changes the tables of both cores. */
+  apply(change: Change | undefined): void {
     for (const core of new Set([this.cachingCore, this.#referenceCore])) change?.(core.harness);
   }
 

@@ -10,6 +10,8 @@ import { ROUTER } from '../router.ts';
 import {
   BACKENDS,
   BACKEND_PORT,
+  FORMER_SERVICE,
+  FORMER_PORTS,
   LOCAL_STATIONS,
   MAIN,
   SERVICE,
@@ -147,12 +149,14 @@ export class ServiceTraffic {
       ends.from === client.mac && ends.sourcePort === sourcePort;
     if (this.#pool.some(isTaken)) return this.#newRequest();
 
+    const hasFormer = FORMER_PORTS.some((port) => LOCAL_STATIONS[port] === client);
+    const service = hasFormer && dice.oneIn(3) ? FORMER_SERVICE : SERVICE;
     const ends = {
       version,
       from: client.mac,
       to: isDirect ? server.mac : ROUTER,
       source: client.addresses[version],
-      destination: (isDirect ? server.addresses : SERVICE)[version],
+      destination: (isDirect ? server.addresses : service)[version],
       sourcePort,
       destinationPort: isDirect ? BACKEND_PORT : SERVICE_PORT,
     };

@@ -2,7 +2,9 @@
  * The host whose core and cache programs the differential test compares: its networks, ports, peers and
  * services, and their changes.
  */
+import { FORMER_CLIENT } from '../../../agent/datapath/dataplane/dataplane.ts';
 import {
+  BINDING_FORMER_RANGE,
   FDB_LOCAL,
   FDB_STATIC,
   GATEWAY_EGRESS,
@@ -37,7 +39,7 @@ import {
   TO_TAP,
   TO_VETH,
 } from '../../../agent/datapath/dataplane/shared/core-abi.ts';
-import { putMember, putService } from '../balanced.ts';
+import { FORMER_VIP, putMember, putService } from '../balanced.ts';
 import type { Version } from '../balanced.ts';
 import { ip, mac } from '../bytes.ts';
 import type { Dice } from '../dice.ts';
@@ -114,8 +116,11 @@ export const STATIONS = [...LOCAL_STATIONS, ...REMOTE_STATIONS];
 
 export const OUTSIDE: Addresses = { 4: '198.51.100.9', 6: '2001:db8::9' };
 /** The virtual IPs of a service in the network MAIN, and of this host's published port. */
-export const SERVICE: Addresses = { 4: '240.7.0.9', 6: 'fd8e:6f76:6c64:1:7::9' };
+export const SERVICE = addressesOf(MAIN, 90);
 export const PUBLISHED: Addresses = { 4: '240.0.0.1', 6: 'fd8e:6f76:6c64::f001' };
+/** Until 0.10.0: the service's virtual IPs of 0.8.0, which only the containers on these ports reach. */
+export const FORMER_SERVICE: Addresses = FORMER_VIP;
+export const FORMER_PORTS: readonly number[] = [0, 2];
 export const [SERVICE_PORT, BACKEND_PORT] = [80, 8080];
 export const BACKENDS = [10, 11, 30, 31].map((host) => addressesOf(MAIN, host));
 
@@ -171,7 +176,10 @@ export class Topology {
     for (const network of NETWORKS) putNetwork(h, network);
     putPort(h, 'host link', HOST_NETWORK);
     for (const each of STATIONS) putStation(h, each);
-    for (const version of VERSIONS) putServices(h, version);
+    for (const version of VERSIONS) {
+      h.command({ op: OP_NEIGHBOUR_DEL, network: MAIN, ip: ip(SERVICE[version]) });
+      putServices(h, version);
+    }
   };
 
   randomChange(dice: Dice): Change {
@@ -243,7 +251,8 @@ function putPort(h: Harness, port: number | 'host link', network: number, mtu = 
 function putStation(h: Harness, { network, place, mac: own, addresses }: Station): void {
   const port = 'port' in place ? portNumberOf(place.port) : undefined;
   if (port !== undefined) putPort(h, port, network);
-  if (port !== undefined && port !== SHARED_TAP_PORT) bind(h, port, own, Object.values(addresses));
+  if (port !== undefined && port !== SHARED_TAP_PORT)
+    bind(h, port, own, Object.values(addresses), FORMER_PORTS.includes(port) ? BINDING_FORMER_RANGE : 0);
   putMac(h, network, own, place);
   for (const address of Object.values(addresses)) {
     const flags = port === undefined ? 0 : NEIGHBOUR_LOCAL;
@@ -264,6 +273,7 @@ export function putServices(h: Harness, version: Version, draining?: number): vo
   const published = { network: HOST_NETWORK, address: PUBLISHED[version], port: SERVICE_PORT };
   const services = [
     { service: version, network: MAIN, address: SERVICE[version] },
+    { service: version + 40, network: MAIN, address: FORMER_SERVICE[version], client: FORMER_CLIENT },
     { service: version + 10, protocol: 6, ...published },
     { service: version + 20, protocol: 17, ...published },
   ];
@@ -313,6 +323,14 @@ function portChanges(dice: Dice): Change[] {
     withStrictMtus,
     (h) => bind(h, port, own.mac, Object.values(other.addresses)),
     (h) => bind(h, port, other.mac, Object.values(own.addresses)),
+    (h) =>
+      bind(
+        h,
+        port,
+        own.mac,
+        Object.values(own.addresses),
+        FORMER_PORTS.includes(port) ? 0 : BINDING_FORMER_RANGE,
+      ),
     (h) => h.command({ op: OP_BINDING_DEL, port }),
   ];
 }
@@ -331,10 +349,11 @@ function networkChanges(dice: Dice): Change[] {
 
 function serviceChanges(dice: Dice): Change[] {
   const version = dice.pick(VERSIONS);
-  const service = version + dice.pick([0, 10, 20]);
+  const service = version + dice.pick([0, 10, 20, 40]);
   const index = dice.roll(BACKENDS.length);
   const address = dice.pick(BACKENDS)[version];
   return [
+    ...takeoversOf(version, dice.pick(STATIONS.filter(({ network }) => network === MAIN))),
     (h) => h.command({ op: OP_SERVICE_DEL, service }),
     (h) => h.command({ op: OP_BACKEND_DEL, service, backend: index }),
     (h) => putMember(h, index, address, { service, network: MAIN, port: BACKEND_PORT, isDraining: true }),
@@ -349,4 +368,12 @@ function serviceChanges(dice: Dice): Change[] {
       }),
     (h) => h.command({ op: OP_SUBNET_DEL, index: version }),
   ];
+}
+
+/** A container gets the address of the service. The service's row is removed only a moment later. */
+export function takeoversOf(version: Version, taker: Station): Change[] {
+  const take: Change = (h) =>
+    h.command({ op: OP_NEIGHBOUR_PUT, network: MAIN, ip: ip(SERVICE[version]), mac: mac(taker.mac) });
+  const removeService: Change = (h) => h.command({ op: OP_SERVICE_DEL, service: version });
+  return [take, (h) => [take, removeService].forEach((change) => change(h))];
 }

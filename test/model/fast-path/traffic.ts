@@ -13,6 +13,7 @@ import { HOST, ROUTER, macsOf } from '../router.ts';
 import {
   BACKEND_PORT,
   CONTAINERS,
+  FORMER_SERVICE,
   LOCAL_STATIONS,
   MAIN,
   OUTSIDE,
@@ -71,6 +72,7 @@ const ROUTES = {
     dice.pick(LOCAL_STATIONS.filter(({ network }) => network === MAIN)),
     viaRouter(SERVICE),
   ],
+  'former service': (dice) => [dice.pick(CONTAINERS.slice(0, 3)), viaRouter(FORMER_SERVICE)],
   'published port': () => [FROM_HOST_LINK, viaRouter(PUBLISHED)],
   'published port from the gateway': () => [{ ...FROM_HOST_LINK, addresses: GATEWAY }, viaRouter(PUBLISHED)],
   'through an ingress host': (dice) => {

@@ -26,8 +26,11 @@ import {
   CONTAINERS,
   MAIN,
   OUTSIDE,
+  REMOTE_STATIONS,
+  Topology,
   VERSIONS,
   putServices,
+  takeoversOf,
 } from '../../../model/fast-path/topology.ts';
 import type { Place } from '../../../model/fast-path/topology.ts';
 import { EGRESS_ROUTE_NAMES, ROUTE_NAMES, newConnection, replyTo } from '../../../model/fast-path/traffic.ts';
@@ -217,6 +220,30 @@ void t.test('kernel rows change nothing for whole connections to a virtual IP', 
     }
   }
 });
+
+void t.test(
+  'the programs follow a virtual IP that a container takes and gives back',
+  { skip },
+  async (test) => {
+    test.setTimeout(0);
+    for (const [index, run] of [RUNS[0]!, RUNS[2]!].entries()) {
+      const comparison = new Comparison({
+        ...run,
+        seed: SEED + index,
+        routes: ['service', 'former service'],
+      });
+      test.teardown(() => comparison.kernel.close());
+      const takers = [CONTAINERS[1]!, REMOTE_STATIONS[0]!];
+      for (const take of takers.flatMap((taker) =>
+        VERSIONS.flatMap((version) => takeoversOf(version, taker)),
+      ))
+        for (const change of [take, new Topology(run.underlay).restore]) {
+          test.equal(comparison.run(300), undefined, JSON.stringify(run));
+          comparison.apply(change);
+        }
+    }
+  },
+);
 
 /** Each kind names a route, the owner of its outside address, and the frames that a program must forward. */
 const EGRESS_KINDS = (
