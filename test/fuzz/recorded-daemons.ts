@@ -1,5 +1,5 @@
 /**
- * Runs the simulated daemons of an administrator and a worker once, with a container on each. This provides
+ * Runs the simulated daemons of an administrator and a worker once, with services on each. This provides
  * the administrator's disk and the worker's keys, and the worker's real records as seeds.
  */
 import { mkdtempSync, rmSync } from 'node:fs';
@@ -70,6 +70,7 @@ export function startContainer(
     interface: 'eth0',
     netns,
     ips,
+    service: container,
   });
 }
 
@@ -102,6 +103,8 @@ export async function recordDaemons(program: Program): Promise<RecordedDaemons> 
   await join(world, worker, token);
   await world.wait(3_000);
   await on(worker, (daemon) => startContainer(worker, daemon, 'web'));
+  // A fixed address in the service block gets a record of its own.
+  await on(worker, (daemon) => startContainer(worker, daemon, 'fixed', ['10.60.0.140']));
   await world.wait(5_000);
 
   const { state, networks, keys } = admin.daemon!;

@@ -5,11 +5,13 @@
  */
 import { deepStrictEqual, equal } from 'node:assert';
 import { toHex } from '../../../proto/bytes.ts';
+import { parseBlock } from '../../../proto/ipam/block.ts';
 import { Lag } from '../../../proto/lag.ts';
 import { endpointAddresses } from '../../../proto/names/endpoint-addresses.ts';
 import { NameIndex } from '../../../proto/policy/name-index.ts';
 import { SeededRng } from '../../../proto/rng.ts';
-import { NetworkServices } from '../../../proto/services/services.ts';
+import { AddressClaims } from '../../../proto/services/address-claims.ts';
+import { StableAddresses } from '../../../proto/services/stable-addresses.ts';
 import { isSameBytes } from '../../../proto/signing.ts';
 import type { Verifier } from '../../../proto/signing.ts';
 import { TABLE } from '../../../proto/state/interface.ts';
@@ -35,6 +37,7 @@ type Kind = (typeof KINDS)[number];
 const FORMAT = new ScriptFormat(KINDS);
 
 const VNI = 7;
+const SPACES = [{ family: 4, block: parseBlock('10.60.0.128/26')!.block, reserved: [] } as const];
 const EPOCH = BigInt(WALL_MS);
 const SIGNERS = { admin: fakeSigner('admin'), worker: fakeSigner('worker') };
 /** The networks that the worker may use. With undefined, the sender is an administrator too. */
@@ -56,7 +59,7 @@ class Views {
   readonly #state: State;
   readonly #view: ForwardingView;
   readonly #names: NameIndex;
-  readonly #services: NetworkServices;
+  readonly #services: StableAddresses;
   readonly #rows = new RowModel();
 
   constructor(state: State) {
@@ -64,7 +67,7 @@ class Views {
     const onAddress = (vni: number, ip: string): void => this.#names.handleAddress(vni, ip);
     this.#view = new ForwardingView({ self: 'admin', maxPayload: 1_450, onAddress }, state);
     this.#names = new NameIndex(state, this.#view, () => {});
-    this.#services = new NetworkServices(VNI, this.#view);
+    this.#services = new StableAddresses(VNI, this.#view, []);
 
     this.#view.setNetworks(0, [{ network: 0, vni: VNI, suppress: true, encrypted: false }]);
     this.#names.setNetworks(new Set([VNI]));
@@ -82,7 +85,17 @@ class Views {
   /** The changes must add up to the rows that the view wants. */
   check(): void {
     deepStrictEqual(this.#rows.lines(), canonicalLines(this.#view.wanted()));
-    for (const name of this.#services.read().keys()) endpointAddresses(this.#view.named(VNI, name));
+
+    const isTaken = (ip: string): boolean => this.#view.ipOwner(VNI, ip) !== undefined;
+    const claims = new AddressClaims('admin', VNI, this.#state).ofOthers();
+    const { services, held } = this.#services.read(0, { spaces: SPACES, isTaken, claims, isComplete: true });
+    for (const name of services.keys()) endpointAddresses(this.#view.named(VNI, name));
+
+    const virtualIps = [...held.values()].flatMap(({ addresses }) => addresses);
+    deepStrictEqual(
+      virtualIps,
+      [...new Set(virtualIps)].filter((ip) => !isTaken(ip)),
+    );
   }
 }
 
