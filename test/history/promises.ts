@@ -90,6 +90,8 @@ export class Promises {
   readonly #world: World;
   /** The equal addresses that were allocated in two separate networks. */
   readonly #separate = new Set<string>();
+  /** The networks whose removal only workers knew. Their overlaps end only after those have dropped it. */
+  readonly #removedOnWorkers = new Set<Network>();
   readonly #open = new Set<Container>();
   /** The daemon that ran when each container lost its interface. */
   readonly #losses = new Map<
@@ -208,10 +210,13 @@ export class Promises {
       for (const b of owned.slice(0, index)) {
         if (a.host === b.host || a.network !== b.network || !cidrsOverlap(a.name, b.name)) continue;
         if (mayShareAddresses(exceptions.current, a.host, b.host)) continue;
-        if (this.#isRemovedOnlyOnWorkers(a.network)) continue;
+        if (this.#isRemovedOnlyOnWorkers(a.network)) {
+          this.#removedOnWorkers.add(a.network);
+          continue;
+        }
         const fault = `${b.host.name} owns ${b.name} of ${a.network.name}, and ${a.host.name} owns ${a.name}`;
-        if (!this.#hasRival(a.network) || (isWhole && this.#hasLasted(fault, SPREAD_MS)))
-          throw new Broken('unique', fault);
+        const mayOverlap = this.#hasRival(a.network) || this.#removedOnWorkers.has(a.network);
+        if (!mayOverlap || (isWhole && this.#hasLasted(fault, SPREAD_MS))) throw new Broken('unique', fault);
         this.#haveTwinsOverlapped = true;
       }
 
@@ -384,9 +389,12 @@ export class Promises {
   }
 
   /** A restored host yields its blocks only when it has the records of all live members for that network. */
-  #isRemovedOnlyOnWorkers({ id }: Network): boolean {
-    const { hosts, roles } = this.#world;
-    const informed = hosts.filter(({ daemon }) => daemon?.networks.open.definitions.isGone(id));
+  #isRemovedOnlyOnWorkers({ id, removal }: Network): boolean {
+    const { hosts, roles, knowledge } = this.#world;
+    const informed = hosts.filter(
+      ({ daemon, name }) =>
+        daemon?.networks.open.definitions.isGone(id) ?? (removal && knowledge.knows(name, removal)),
+    );
     const hasAdministrator = hosts.some((host) => roles.isAdmin(host) && host.daemon !== undefined);
     return hasAdministrator && informed.length > 0 && informed.every((host) => !roles.isAdmin(host));
   }
