@@ -46,8 +46,11 @@ unitTest("the kernel's connections keep their backends under the unit", async (t
   const far = await b.attach('blue', 'far', { service: 'web' });
   await Promise.all([serveName(near.place, 'near'), serveName(far.place, 'far')]);
   await untilBackends(a.api, BOTH);
-  const [{ addresses = [] } = {}] = await a.api.ask(servicesApi.show, { parameters: { name: 'web' } });
-  const client = await ServiceClient.start((await a.attach('blue', 'client')).place, addresses);
+  const startClient = async (name: string): Promise<ServiceClient> => {
+    const [{ addresses = [] } = {}] = await a.api.ask(servicesApi.show, { parameters: { name: 'web' } });
+    return ServiceClient.start((await a.attach('blue', name)).place, addresses);
+  };
+  let client = await startClient('client');
   t.equal((await a.service.capabilities())[0], UNIT_RIGHTS, 'the daemon lacks CAP_SYS_ADMIN');
 
   const restart = async (meanwhile?: () => Promise<void>): Promise<void> => {
@@ -97,6 +100,8 @@ unitTest("the kernel's connections keep their backends under the unit", async (t
   await a.useProgram(released);
   await restart();
   await untilBackends(a.api, BOTH);
+  // The previous release has other virtual IPs, which its containers keep.
+  client = await startClient('older-client');
   await survive('an upgrade from the previous release', async () => {
     await a.useProgram(MAIN);
     await restart();
