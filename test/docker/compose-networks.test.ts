@@ -171,7 +171,7 @@ async function checkTakenName(t: Test, bed: Bed): Promise<void> {
   for (const shell of shells) {
     const message = await refusal(t, shell);
     await shell.must(printed(message, /own network "store_back" \(driver bridge\)[^]*?"(docker .*?)"/));
-    flag = printed(message, /the flag (\S+),/);
+    flag = printed(message, /up -d (\S+)",/);
   }
   await shells[1].must('overlayd compose');
   await shells[0].must(printed((await shells[0].must('overlayd compose')).stderr, CREATION));
@@ -186,7 +186,7 @@ async function checkFormerDefault(t: Test, bed: Bed): Promise<void> {
   for (const shell of shells)
     flag = printed(
       (await shell.must('overlayd compose')).stderr,
-      /former network "blog_default".*the flag (\S+),/,
+      /former network "blog_default".*up -d (\S+)",/,
     );
   await start(bed, shells, 'blog', flag);
   await checkMoved(t, shells);

@@ -13,6 +13,7 @@ const READERS: readonly (readonly [file: RegExp, ...commands: string[]])[] = [
   [/identity\/identity-control\./, 'peers rm'],
   [/underlay\/own-address-port\./, 'init'],
   [/inspect\/explain\//, 'explain'],
+  [/doctor\/split-project-fix\./, 'compose'],
   [/commands\/rules\/(changes|scope|warnings)\./, 'policy apply'],
   [
     /networks\/(definitions\/creation|host-gateway|network-spec|option-table|cli\/option-flags)\./,

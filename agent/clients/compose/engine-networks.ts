@@ -80,7 +80,7 @@ export function refuseTakenNames(
       if (owner === undefined)
         return `Disconnect the containers and run "${removal}", or give the project's network another name.`;
       if (owner !== COMPOSE_PROJECT) return `Remove the stack with "docker stack rm ${quoted(owner)}".`;
-      return `Stop the project with "docker compose -p ${projectName} stop && ${removal}". Then run this command again, and start the services with the flag --force-recreate, which keeps their volumes.`;
+      return `Stop the project with "docker compose -p ${projectName} stop && ${removal}". Then run this command again, and recreate the containers as with "docker compose up -d --force-recreate", which keeps their volumes.`;
     });
   throw new OverlaydError(
     'OVL_NETWORK_EXISTS',
@@ -111,6 +111,6 @@ export function formerNetworkWarnings(
     const isOwn =
       former === composeDefaultName(projectName) || found?.labels[COMPOSE_PROJECT] === projectName;
     if (found?.isInUse !== true || !isOwn) return [];
-    return `containers on this host are still on the project's former network "${former}", apart from the other hosts. To move them to "${network.name}", start the services with the flag --force-recreate, which keeps their volumes.`;
+    return `containers on this host are still on the project's former network "${former}", apart from the other hosts. To move them to "${network.name}", recreate the containers as with "docker compose up -d --force-recreate", which keeps their volumes.`;
   });
 }

@@ -132,7 +132,7 @@ export class PortGuard {
     const subnet = this.#subnets(endpoint.network).find((cidr) => cidrContains(cidr, ip));
     if (subnet === undefined) return 'it is not in the subnet';
     if (this.#options.isVirtual(network.id, ip))
-      return 'a service has it as its virtual IP, because the network does not reserve it with --aux-address';
+      return "a service has it as its virtual IP, which Docker's --aux-address would prevent";
     return isReservedIn(subnet, ip) ? 'it is the network or broadcast address' : undefined;
   }
 
