@@ -193,6 +193,7 @@ configs: ${files}
   for (const [other, shell] of Object.entries({ h2: bed.a, h1: bed.b })) {
     const { stderr } = await shell.run(`docker compose up -d --scale db-${other}=1`);
     t.match(stderr, 'service-of-another-host', 'a flag does not start an empty copy');
+    await shell.must('docker compose up -d');
   }
   t.strictSame(await containers(bed), expected);
   await onBoth(bed, 'docker compose --profile built down');

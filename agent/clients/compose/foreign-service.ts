@@ -9,12 +9,13 @@
 import { Document, Scalar } from 'yaml';
 import type { Node } from 'yaml';
 import { buildInputs, imageOf, shortName } from './images.ts';
+import { literal } from './local-service.ts';
 import type { PlacedService } from './placement.ts';
 import { FILE_KEYS } from './project.ts';
 import type { ComposeService } from './project.ts';
 
-/** No registry has this domain. Docker prints the name if `docker compose run` asks for the service. */
-const NO_IMAGE = 'overlayd.invalid/service-of-another-host';
+/** The smallest official image. Only `up --pull` fetches it, and no container runs it. */
+const LAST_RESORT_IMAGE = 'hello-world';
 const BUILD_KEYS = ['build', 'image', 'platform', 'pull_policy'];
 const NO_CONTAINERS = {
   // Compose refuses these two keys if they differ.
@@ -22,6 +23,8 @@ const NO_CONTAINERS = {
   deploy: { replicas: 0 },
   // Without this key, the service would be on the default network, which Compose would then need.
   network_mode: 'none',
+  // `run` and `--scale` ignore the scale. Docker then prints this name, because no image has the program.
+  entrypoint: ['/service-of-another-host'],
 };
 
 /** The override's entry for each service that does not run on `host`, by its name. */
@@ -33,13 +36,36 @@ export function foreignSettings(
   const local = services.filter(({ hosts }) => hosts.includes(host));
   const foreign = services.filter(({ hosts }) => !hosts.includes(host));
   const builders = neededBuilders(projectName, local, foreign);
-  return new Map(foreign.map((service) => [service.name, placeholder(service, builders.has(service))]));
+  const entries = foreign.map((service) => {
+    const image = builders.has(service) ? undefined : imageSettings(service, local);
+    return [service.name, placeholder(service, image)] as const;
+  });
+  return new Map(entries);
 }
 
-function placeholder({ definition }: PlacedService, isBuilder: boolean): object {
-  const settings = { ...(!isBuilder && { image: NO_IMAGE, pull_policy: 'never' }), ...NO_CONTAINERS };
+/**
+ * `up --pull always` overrules the pull policy of a placeholder, and fails if its image cannot be pulled. So
+ * the placeholder names an image that this host needs anyway, if there is one.
+ */
+function imageSettings(service: PlacedService, local: readonly PlacedService[]): object {
+  const lenders = local.map(({ definition }) => definition).filter(({ profiles }) => profiles.length === 0);
+  const own = service.definition.build === undefined ? service.definition : undefined;
+  const lender = lenders.find(({ image }) => image !== undefined) ?? own;
+  return {
+    image: literal(lender?.image ?? LAST_RESORT_IMAGE),
+    ...(lender?.platform !== undefined && { platform: literal(lender.platform) }),
+    pull_policy: 'never',
+  };
+}
+
+/** Without `image`, the placeholder keeps the service's build. */
+function placeholder({ definition }: PlacedService, image: object | undefined): object {
+  const settings = { ...image, ...NO_CONTAINERS };
   // Compose runs the hook when it removes the containers of a service that has moved.
-  const kept = [...(isBuilder ? BUILD_KEYS : []), ...('pre_stop' in definition ? ['pre_stop'] : [])];
+  const kept = [
+    ...(image === undefined ? BUILD_KEYS : []),
+    ...('pre_stop' in definition ? ['pre_stop'] : []),
+  ];
   if (kept.length > 0) return keeping(definition, [...kept, 'profiles', 'depends_on'], settings);
 
   // The dependencies stay, because they may lead on to a service of this host.

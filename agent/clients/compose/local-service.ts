@@ -104,6 +104,6 @@ function reset(): Scalar {
 }
 
 /** Compose interpolates the values of the override, but not its keys. */
-function literal(text: string): string {
+export function literal(text: string): string {
   return text.replaceAll('$', () => '$$');
 }

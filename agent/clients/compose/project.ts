@@ -52,6 +52,7 @@ const serviceSchema = z.looseObject({
   network_mode: z.string().optional(),
   networks: mapOf(z.looseObject({ aliases: texts.optional() }).nullable()),
   pid: z.string().optional(),
+  platform: z.string().optional(),
   ports: z
     .array(
       z.looseObject({

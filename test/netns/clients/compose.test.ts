@@ -287,6 +287,8 @@ networks: { lan: { external: true } }
       'the worker needs its image',
     );
     t.strictSame(await started(shell), ['worker']);
+    const images = (await shell.must('docker-compose config --images')).stdout.trimEnd().split('\n');
+    t.strictSame([...new Set(images)], ['app'], '"up --pull always" fetches no other image');
   },
 
   async 'the default hosts do not double a service that stores data'(t, open) {

@@ -40,11 +40,14 @@ void tap.test('the services of this host get only the labels that they lack', as
 
 void tap.test('a service of another host is replaced as a whole', async (t) => {
   const text = textFor({
+    web: { ...on('a'), image: 'nginx', platform: 'linux/arm64' },
     db: { ...on('b'), image: 'postgres', volumes: [{ type: 'volume', source: 'data' }] },
     debug: { ...on('b'), profiles: ['no'], depends_on: { db: { condition: 'x', required: false } } },
   });
   const placeholder = {
-    image: 'overlayd.invalid/service-of-another-host',
+    image: 'nginx',
+    platform: 'linux/arm64',
+    entrypoint: ['/service-of-another-host'],
     pull_policy: 'never',
     scale: 0,
     deploy: { replicas: 0 },
@@ -60,6 +63,16 @@ void tap.test('a service of another host is replaced as a whole', async (t) => {
   });
   t.match(text, '  db: !override\n');
   t.match(textFor({ constructor: on('b') }), '  constructor: !override\n');
+});
+
+void tap.test('a placeholder has an image that can be pulled, even if this host names none', async (t) => {
+  const text = textFor({
+    web: { ...on('a'), build: {} },
+    debug: { ...on('a'), image: 'debug', profiles: ['debug'] },
+    db: { ...on('b'), image: 'postgres' },
+    app: { ...on('b'), image: 'app', build: {} },
+  });
+  t.strictSame(text.match(/(?<=image: ).*/g), ['postgres', 'hello-world']);
 });
 
 void tap.test('a service that has moved away keeps its hook for the stop', async (t) => {
