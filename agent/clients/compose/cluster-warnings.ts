@@ -1,14 +1,13 @@
 /** Warns of what a project needs and the cluster does not have now. Each cause gets one warning. */
 import { listed, listedHosts } from '../../platform/base/findings/limits.ts';
-import { optionOf } from '../../overlay/networks/options.ts';
 import type { Deployment } from './cluster.ts';
 import { networkWarnings, overlaydNetworks } from './network-checks.ts';
 import { attachmentOf } from './network-definition.ts';
-import { settingsOf } from './network-settings.ts';
-import { usersOf } from './networks.ts';
-import type { ProjectNetwork } from './networks.ts';
+import { networksOf, usersOf } from './networks.ts';
 import type { PlacedService } from './placement.ts';
 import { containersPerHost } from './project.ts';
+import { hasMesh } from './published-ports.ts';
+import { quotedNames, servicesThat } from './service-groups.ts';
 
 export function clusterWarnings(deployment: Deployment): string[] {
   const { services, cluster } = deployment;
@@ -30,18 +29,14 @@ export function clusterWarnings(deployment: Deployment): string[] {
   return [...warnings];
 }
 
-/** `service "a"`, or `services "a", "b"`. */
-function named(noun: string, names: readonly string[]): string {
-  return `${noun}${names.length > 1 ? 's' : ''} ${listed(names.map((name) => `"${name}"`))}`;
-}
-
 function workerWarnings(deployment: Deployment): string[] {
   return deployment.cluster.hosts.flatMap(({ name: host, allowedNetworks = ['*'] }) => {
     const own = deployment.services.filter(({ hosts }) => hosts.includes(host));
     const needed = overlaydNetworks(deployment).filter((network) => usersOf(network, own).length > 0);
     const denied = [...new Set(needed.map(({ name }) => name)).difference(new Set(allowedNetworks))];
     if (allowedNetworks.includes('*') || denied.length === 0) return [];
-    return `the worker ${host} may not use ${named('network', denied)}, which its services need. On an administrator, run "overlayd peers demote ${host} --add-networks ${denied.join(',')}".`;
+    const names = quotedNames(denied.map((name) => ({ name })));
+    return `the worker ${host} may not use ${denied.length > 1 ? 'networks' : 'network'} ${names}, which its services need. On an administrator, run "overlayd peers demote ${host} --add-networks ${denied.join(',')}".`;
   });
 }
 
@@ -50,7 +45,7 @@ function addressWarning(deployment: Deployment): string[] {
   const found = deployment.services
     .filter(({ hosts }) => hosts.length > 1)
     .flatMap((service) =>
-      networksOf(service, deployment).flatMap(({ key }) => {
+      networksOf(service.definition, overlaydNetworks(deployment)).flatMap(({ key }) => {
         const attachment = attachmentOf(service.definition.networks.get(key));
         const keys = (['ipv4_address', 'ipv6_address', 'mac_address'] as const).filter(
           (each) => attachment[each],
@@ -75,12 +70,7 @@ function portWarnings(deployment: Deployment): string[] {
           ? ''
           : `, or open the network's ports on all hosts with "overlayd networks update ${network} --opt mesh"`;
       const ports = listed(group.map(({ port }) => port));
-      const subject = named(
-        'service',
-        group.map(({ name }) => name),
-      );
-      const verb = group.length > 1 ? 'have' : 'has';
-      return `${subject} ${verb} several containers on a host, but only one can publish port ${ports}. Publish a range of ports${mesh}.`;
+      return `${servicesThat(group, 'has', 'have')} several containers on a host, but only one can publish port ${ports}. Publish a range of ports${mesh}.`;
     },
   );
 }
@@ -94,10 +84,8 @@ function portConflict(
   deployment: Deployment,
 ): { name: string; port: string; network: string | undefined } | undefined {
   const { name, definition } = service;
-  const networks = networksOf(service, deployment);
-  const isMesh = networks.some((each) =>
-    optionOf(deployment.existing.get(each.name) ?? settingsOf(each).spec, 'mesh'),
-  );
+  const networks = networksOf(definition, overlaydNetworks(deployment));
+  const isMesh = networks.some((each) => hasMesh(each, deployment));
   const port = definition.ports.find(
     ({ published = '', host_ip: address }) =>
       /^[1-9]\d*$/.test(published) && (!isMesh || address !== undefined),
@@ -116,12 +104,12 @@ function strayWarnings(deployment: Deployment): string[] {
   return Array.from(
     Map.groupBy(strays, ({ hosts }) => hosts),
     ([hosts, group]) => {
-      const subject = named(
-        'service',
-        group.map(({ name }) => name),
+      const subject = servicesThat(
+        group,
+        `still runs on ${hosts}, and gets`,
+        `still run on ${hosts}, and get`,
       );
-      const state = group.length > 1 ? `run on ${hosts}, and get` : `runs on ${hosts}, and gets`;
-      return `${subject} still ${state} connections there. Once the override there is up to date, "docker compose up -d" removes the containers. Volumes do not move.`;
+      return `${subject} connections there. Once the override there is up to date, "docker compose up -d" removes the containers. Volumes do not move.`;
     },
   );
 }
@@ -133,15 +121,10 @@ function strayHosts(service: PlacedService, deployment: Deployment): Set<string>
   const isOwn = (container: string): boolean =>
     container === definition.container_name ||
     container.replaceAll('_', '-').startsWith(prefix.replaceAll('_', '-'));
-  const strays = networksOf(service, deployment)
+  const strays = networksOf(definition, overlaydNetworks(deployment))
     .flatMap((network) => deployment.existing.get(network.name)?.services ?? [])
     .filter((each) => each.name === name.toLowerCase())
     .flatMap(({ members }) => members)
     .filter(({ container, host }) => isOwn(container) && !hosts.includes(host));
   return new Set(strays.map(({ host }) => host));
-}
-
-/** The service's networks of overlayd. */
-function networksOf({ definition }: PlacedService, deployment: Deployment): ProjectNetwork[] {
-  return overlaydNetworks(deployment).filter(({ key }) => definition.networks.has(key));
 }

@@ -6,10 +6,9 @@
  * `up` then removes the containers of a service that has moved. Profiles would not do, because Compose
  * refuses a `depends_on` that names a disabled service.
  */
-import { Document, Scalar } from 'yaml';
-import type { Node } from 'yaml';
 import { buildInputs, imageOf, shortName } from './images.ts';
 import { literal } from './local-service.ts';
+import { overriding, reset } from './merge-tags.ts';
 import type { PlacedService } from './placement.ts';
 import { FILE_KEYS } from './project.ts';
 import type { ComposeService } from './project.ts';
@@ -93,7 +92,7 @@ function keeping(
   const present = Object.keys(definition).filter((key) => !key.startsWith('x-') && !isEmpty(definition[key]));
   const removed = [...present, ...FILE_KEYS].filter((key) => !kept.includes(key));
   return {
-    ...Object.fromEntries(removed.map((key) => [key, Object.assign(new Scalar(null), { tag: '!reset' })])),
+    ...Object.fromEntries(removed.map((key) => [key, reset()])),
     ...settings,
     deploy: overriding(settings.deploy),
   };
@@ -101,10 +100,6 @@ function keeping(
 
 function isEmpty(value: unknown): boolean {
   return value instanceof Map ? value.size === 0 : Array.isArray(value) && value.length === 0;
-}
-
-function overriding(value: object): Node {
-  return Object.assign(new Document().createNode(value), { tag: '!override' });
 }
 
 /** The services of other hosts that build an image which a service of this host runs or is built from. */

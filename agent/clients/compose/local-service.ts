@@ -1,8 +1,8 @@
 /** What the override adds to a service that runs on this host. */
-import { Scalar, YAMLSeq } from 'yaml';
 import { ENDPOINT_LABEL, SERVICE_LABEL, labelledService } from '../../overlay/endpoints/service-role.ts';
 import type { Deployment } from './cluster.ts';
-import { isPredefined } from './networks.ts';
+import { overriding, reset } from './merge-tags.ts';
+import { isPredefined, networksOf } from './networks.ts';
 import type { ProjectNetwork } from './networks.ts';
 import type { PlacedService } from './placement.ts';
 import type { ComposeService, Project } from './project.ts';
@@ -90,17 +90,13 @@ function portSettings(service: ComposeService, context: LocalContext): object {
       Object.entries(port).map(([key, value]) => [key, typeof value === 'string' ? literal(value) : value]),
     ),
   );
-  return { ports: Object.assign(new YAMLSeq(), { tag: '!override', items }) };
+  return { ports: overriding(items) };
 }
 
 /** A stack file has no `network_mode`, and attaches a service to the external network "host" instead. */
 function predefinedNetwork(service: ComposeService, networks: readonly ProjectNetwork[]): string | undefined {
-  const [only, ...others] = networks.filter(({ key }) => service.networks.has(key));
+  const [only, ...others] = networksOf(service, networks);
   return only !== undefined && isPredefined(only) && others.length === 0 ? only.name : undefined;
-}
-
-function reset(): Scalar {
-  return Object.assign(new Scalar(null), { tag: '!reset' });
 }
 
 /** Compose interpolates the values of the override, but not its keys. */

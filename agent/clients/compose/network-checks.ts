@@ -5,7 +5,6 @@
 import { crc32 } from 'node:zlib';
 import { SeededRng } from '../../../proto/rng.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
-import { listed } from '../../platform/base/findings/limits.ts';
 import { printable } from '../../platform/cli/output.ts';
 import { didYouMean } from '../../platform/config/nearest.ts';
 import { NAME_PATTERN } from '../../overlay/networks/given-options.ts';
@@ -22,6 +21,7 @@ import { settingsOf } from './network-settings.ts';
 import type { NetworkSettings } from './network-settings.ts';
 import { composeDefaultName, isLanDriver, isPredefined, mentions, usersOf } from './networks.ts';
 import type { ProjectNetwork } from './networks.ts';
+import { quotedNames } from './service-groups.ts';
 
 const NOT_WRITTEN = 'The override was not written.';
 
@@ -83,12 +83,12 @@ function attachmentProblems(network: ProjectNetwork, spec: NetworkSpec, deployme
   const found = deployment.existing.get(network.name);
   if ([spec, found].some((each) => each !== undefined && optionOf(each, 'guard') === 'off')) return [];
 
-  const names = usersOf(network, deployment.services)
-    .filter(({ definition }) => attachmentOf(definition.networks.get(network.key)).link_local_ips?.length)
-    .map(({ name }) => `"${name}"`);
-  if (names.length === 0) return [];
+  const users = usersOf(network, deployment.services).filter(
+    ({ definition }) => attachmentOf(definition.networks.get(network.key)).link_local_ips?.length,
+  );
+  if (users.length === 0) return [];
   return [
-    `the link_local_ips of ${listed(names)} would not work, because a container may send only from the addresses that overlayd has assigned. Remove them, or set "guard: off" in the network's driver_opts.`,
+    `the link_local_ips of ${quotedNames(users)} would not work, because a container may send only from the addresses that overlayd has assigned. Remove them, or set "guard: off" in the network's driver_opts.`,
   ];
 }
 
@@ -189,9 +189,9 @@ function renamingWarning({ name, definition, kind }: ProjectNetwork, deployment:
   const former = composeDefaultName(projectName);
   if (kind !== 'mapped' || definition.name !== former || name === former) return [];
 
-  const names = services.filter((each) => mentions(each.definition, former)).map((each) => `"${each.name}"`);
-  if (names.length === 0) return [];
+  const users = services.filter((each) => mentions(each.definition, former));
+  if (users.length === 0) return [];
   return [
-    `the settings of ${listed(names)} name the network "${former}", but the default network is "${name}". Change them, or run this command with "--network ${former}" on all hosts.`,
+    `the settings of ${quotedNames(users)} name the network "${former}", but the default network is "${name}". Change them, or run this command with "--network ${former}" on all hosts.`,
   ];
 }

@@ -55,6 +55,14 @@ export function settingsOf(network: ProjectNetwork): NetworkSettings {
   return { spec: spec ?? { name }, families, problems: [...new Set(problems)] };
 }
 
+/** The cluster's network, or else the one that the file asks for. */
+export function effectiveSpec(
+  network: ProjectNetwork,
+  existing: ReadonlyMap<string, NetworkSpec>,
+): NetworkSpec {
+  return existing.get(network.name) ?? settingsOf(network).spec;
+}
+
 /** Returns undefined, and adds a problem, if `read` throws OverlaydError. */
 function attempt<T>(problems: string[], read: () => T): T | undefined {
   try {

@@ -63,6 +63,11 @@ export function usersOf({ key }: ProjectNetwork, services: readonly PlacedServic
   return services.filter(({ definition }) => definition.networks.has(key));
 }
 
+/** Those of `networks` to which the service is attached. */
+export function networksOf(service: ComposeService, networks: readonly ProjectNetwork[]): ProjectNetwork[] {
+  return networks.filter(({ key }) => service.networks.has(key));
+}
+
 function kindOf({ external, driver = 'overlay' }: ComposeNetwork): ProjectNetwork['kind'] {
   if (external) return 'external';
   if (driver === 'overlay') return 'mapped';

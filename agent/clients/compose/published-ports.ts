@@ -2,7 +2,8 @@
 import { existsSync } from 'node:fs';
 import { optionOf } from '../../overlay/networks/options.ts';
 import type { Deployment } from './cluster.ts';
-import { settingsOf } from './network-settings.ts';
+import { effectiveSpec } from './network-settings.ts';
+import { networksOf } from './networks.ts';
 import type { ProjectNetwork } from './networks.ts';
 import type { ComposeService, Project } from './project.ts';
 import { isStackFile } from './swarm/stack-file.ts';
@@ -15,9 +16,8 @@ type Port = ComposeService['ports'][number];
 /** Whether the network opens ports on all hosts. Undefined if the user has yet to create it. */
 export function hasMesh(network: ProjectNetwork, { existing }: Networks): boolean | undefined {
   if (network.kind === 'local') return false;
-  const found = existing.get(network.name);
-  const isMesh = optionOf(found ?? settingsOf(network).spec, 'mesh');
-  return isMesh || found !== undefined || network.kind === 'created' ? isMesh : undefined;
+  const isMesh = optionOf(effectiveSpec(network, existing), 'mesh');
+  return isMesh || existing.has(network.name) || network.kind === 'created' ? isMesh : undefined;
 }
 
 /**
@@ -25,7 +25,7 @@ export function hasMesh(network: ProjectNetwork, { existing }: Networks): boolea
  * never a mesh port. New ports recreate the containers, so an ordinary project keeps them while that is safe.
  */
 export function boundPorts(project: Project, service: ComposeService, state: Networks): Port[] | undefined {
-  const networks = state.networks.filter(({ key }) => service.networks.has(key));
+  const networks = networksOf(service, state.networks);
   const mayBeMesh = (network: ProjectNetwork): boolean =>
     isStackFile(project) ? network.kind !== 'local' : hasMesh(network, state) !== false;
   // The wildcard address would replace the default address that the file gives the network's ports.

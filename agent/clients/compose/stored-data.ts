@@ -14,6 +14,7 @@ import { placementError } from './known-hosts.ts';
 import type { PlacedService } from './placement.ts';
 import type { ComposeProgram } from './program.ts';
 import type { ComposeService } from './project.ts';
+import { quotedNames } from './service-groups.ts';
 
 /** Sockets and other files that do not outlast the processes of a host. */
 const TRANSIENT_PATH = /^\/run\/|\.sock$/;
@@ -104,6 +105,6 @@ function unknownWarning({ name: compose }: Engine, services: readonly PlacedServ
     [compose, verb, ...some.map(({ name }) => quoted(name))].join(' '),
   );
   return printable(
-    `the top-level x-hosts runs ${listed(services.map(({ name }) => `"${name}"`))} on several hosts, and this host has no image that shows whether they store data. Run "${commands.join(' && ')}" and then this command again, or give them their own x-hosts.`,
+    `the top-level x-hosts runs ${quotedNames(services)} on several hosts, and this host has no image that shows whether they store data. Run "${commands.join(' && ')}" and then this command again, or give them their own x-hosts.`,
   );
 }

@@ -4,7 +4,8 @@ import { listedHosts } from '../../../platform/base/findings/limits.ts';
 import { optionOf } from '../../../overlay/networks/options.ts';
 import { discoverySocketPath } from '../../../inspect/discovery/socket-path.ts';
 import type { Deployment } from '../cluster.ts';
-import { settingsOf } from '../network-settings.ts';
+import { effectiveSpec } from '../network-settings.ts';
+import { networksOf, usersOf } from '../networks.ts';
 import type { ProjectNetwork } from '../networks.ts';
 import type { PlacedService } from '../placement.ts';
 import { areApart, described, hostsOf, quotedNames, servicesThat } from '../service-groups.ts';
@@ -66,7 +67,7 @@ function socketWarning(
     : `the proxy ${described([service])} finds its routes through Docker's socket${behind}, which shows only one host, so it misses containers of ${described(unseen)}.`;
   if (kind.endpointStep === undefined)
     return [`${problem} Give them the same hosts, or use a proxy that reads labels, such as Traefik.`];
-  const network = busiestNetwork(routed, networksOf([service], deployment));
+  const network = busiestNetwork(routed, networksOf(service.definition, deployment.networks));
   if (network === undefined)
     return [
       `${problem} Attach the proxy to a network of overlayd, and run this command again for the next steps.`,
@@ -102,7 +103,8 @@ function discoveryWarning({ service, routed }: Proxy, deployment: Deployment): s
 /** The Traefik of a stack file is often in another stack. */
 function outsideProxyWarning(deployment: Deployment, adminSocket: string): string[] {
   const routed = deployment.services.filter(hasSwarmRoute);
-  const network = busiestNetwork(routed, networksOf(routed, deployment));
+  const attached = deployment.networks.filter((each) => usersOf(each, routed).length > 0);
+  const network = busiestNetwork(routed, attached);
   if (network === undefined) return [];
   const steps = networkSteps(routed, [], network, deployment);
   if (steps.length === 0) return [];
@@ -125,10 +127,6 @@ function readerWarning(readers: readonly ApiReader[], services: readonly PlacedS
   ];
 }
 
-function networksOf(services: readonly PlacedService[], { networks }: Deployment): ProjectNetwork[] {
-  return networks.filter(({ key }) => services.some(({ definition }) => definition.networks.has(key)));
-}
-
 /**
  * Discovery lists the containers of one network, so this is the network with the most routes. Among equals it
  * is an external one, because projects share such a network with their proxy.
@@ -137,8 +135,8 @@ function busiestNetwork(
   routed: readonly PlacedService[],
   networks: readonly ProjectNetwork[],
 ): ProjectNetwork | undefined {
-  const rank = ({ key, kind }: ProjectNetwork): number =>
-    2 * routed.filter(({ definition }) => definition.networks.has(key)).length + Number(kind === 'external');
+  const rank = (network: ProjectNetwork): number =>
+    2 * usersOf(network, routed).length + Number(network.kind === 'external');
   return networks
     .filter(({ kind }) => kind !== 'local')
     .toSorted((first, second) => rank(second) - rank(first))[0];
@@ -157,7 +155,7 @@ function networkSteps(
     .map((host) => host.name)
     .filter((host) => hostsOf(routed).has(host) && proxyHosts.join() !== host);
   const option = workers.length > 0 ? 'discovery=all' : 'discovery';
-  const present = optionOf(existing.get(name) ?? settingsOf(network).spec, 'discovery');
+  const present = optionOf(effectiveSpec(network, existing), 'discovery');
   const isOn = present === 'all' || (present && workers.length === 0);
   const when = existing.has(name) ? '' : ' once that network exists';
   const trust =

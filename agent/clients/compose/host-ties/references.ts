@@ -1,5 +1,6 @@
 /** Warns of the settings that name another service, and work only if that service runs on the same host. */
 import { listedHosts } from '../../../platform/base/findings/limits.ts';
+import { networksOf } from '../networks.ts';
 import type { ProjectNetwork } from '../networks.ts';
 import type { PlacedService } from '../placement.ts';
 import { containerReferences } from '../project.ts';
@@ -81,7 +82,7 @@ function referencesOf(
 
 /** An external network may belong to one host, so any other network comes first. */
 function waitCommand({ name, definition }: PlacedService, networks: readonly ProjectNetwork[]): string {
-  const attached = networks.filter(({ key, kind }) => kind !== 'local' && definition.networks.has(key));
+  const attached = networksOf(definition, networks).filter(({ kind }) => kind !== 'local');
   const network =
     attached.find(({ kind }) => kind !== 'external') ?? (attached.length === 1 ? attached[0] : undefined);
   return `overlayd wait --for service=${name}${network === undefined ? '' : ` --network ${network.name}`}`;

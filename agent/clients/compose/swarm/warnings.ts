@@ -3,6 +3,7 @@ import { listed } from '../../../platform/base/findings/limits.ts';
 import type { Deployment } from '../cluster.ts';
 import { isEngineSocket } from '../host-ties/docker-api.ts';
 import { knownKind } from '../host-ties/proxies.ts';
+import { networksOf } from '../networks.ts';
 import type { PlacedService } from '../placement.ts';
 import { containersPerHost } from '../project.ts';
 import type { ComposeService, Project } from '../project.ts';
@@ -136,7 +137,7 @@ function ingressWarning(deployment: Deployment): string[] {
   const { services, networks, cluster, existing } = deployment;
   const byNetwork = groupedBy(services, ({ definition, hosts }) => {
     const hasIngress = definition.ports.some(({ mode, host_ip: ip }) => mode !== 'host' && ip === undefined);
-    const attached = networks.filter(({ key, kind }) => kind !== 'local' && definition.networks.has(key));
+    const attached = networksOf(definition, networks).filter(({ kind }) => kind !== 'local');
     const isOpenOnAll =
       hosts.length === cluster.hosts.length || attached.some((each) => hasMesh(each, deployment));
     const usable = attached.find((network) => !network.definition.internal);
