@@ -11,6 +11,11 @@ export function textsOf({ command, environment }: ComposeService): string[] {
   return [...(command ?? []), ...Array.from(environment, ([name, value]) => `${name}=${value ?? ''}`)];
 }
 
+/** Like `textsOf`, but also splits a command that is one script for a shell. */
+export function wordsOf(service: ComposeService): string[] {
+  return textsOf(service).flatMap((setting) => setting.split(/\s+/));
+}
+
 export function namedHosts(service: ComposeService): Set<string> {
   const text = textsOf(service).join(' ');
   const variables = [...service.environment].filter(([name]) => HOST_VARIABLE.test(name));

@@ -1,6 +1,7 @@
 /** Warns of the settings in a project that do not work across hosts, or without Swarm. */
 import type { Deployment } from './cluster.ts';
 import { apiWarnings } from './host-ties/api-warnings.ts';
+import { hostPortWarnings } from './host-ties/host-ports.ts';
 import { referenceWarnings } from './host-ties/references.ts';
 import { sharedFileWarnings } from './host-ties/shared-files.ts';
 import { localNetworkWarnings } from './local-networks.ts';
@@ -13,6 +14,7 @@ export function projectWarnings(project: Project, deployment: Deployment, adminS
   return [
     ...sharedFileWarnings(project, services),
     ...apiWarnings(deployment, adminSocket),
+    ...hostPortWarnings(deployment),
     ...localNetworkWarnings(networks, services),
     ...referenceWarnings(services, networks),
     ...swarmWarnings(project, deployment),

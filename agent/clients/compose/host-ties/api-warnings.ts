@@ -9,6 +9,7 @@ import { networksOf, usersOf } from '../networks.ts';
 import type { ProjectNetwork } from '../networks.ts';
 import type { PlacedService } from '../placement.ts';
 import { areApart, described, hostsOf, quotedNames, servicesThat } from '../service-groups.ts';
+import { swarmProviderSettings } from '../swarm/swarm-only.ts';
 import { apiReaders, discoveredNetworks } from './docker-api.ts';
 import type { ApiReader } from './docker-api.ts';
 import {
@@ -19,7 +20,6 @@ import {
   findProxies,
   hasSwarmRoute,
   knownKind,
-  swarmProviderSettings,
   swarmStep,
 } from './proxies.ts';
 import type { Proxy } from './proxies.ts';
@@ -61,10 +61,9 @@ function socketWarning(
   const unseen = routed.filter((each) => isErratic || areApart([socketProxy ?? service, each]));
   if (unseen.length === 0 && !asksSwarm(proxy)) return [];
 
-  const behind = socketProxy === undefined ? '' : ` behind ${described([socketProxy])}`;
   const problem = asksSwarm(proxy)
     ? `the proxy ${described([service])} asks Swarm for its routes, and Swarm does not know the containers of Compose.`
-    : `the proxy ${described([service])} finds its routes through Docker's socket${behind}, which shows only one host, so it misses containers of ${described(unseen)}.`;
+    : `the proxy ${described([service])} finds its routes through Docker's socket${behind(socketProxy)}, which shows only one host, so it misses containers of ${described(unseen)}.`;
   if (kind.endpointStep === undefined)
     return [`${problem} Give them the same hosts, or use a proxy that reads labels, such as Traefik.`];
   const network = busiestNetwork(routed, networksOf(service.definition, deployment.networks));
@@ -80,6 +79,10 @@ function socketWarning(
     ...(asksSwarm(proxy) ? [swarmStep(service.definition)] : []),
   ];
   return [`${problem} To make it see all hosts, ${steps.join('; ')}.`];
+}
+
+function behind(socketProxy: PlacedService | undefined): string {
+  return socketProxy === undefined ? '' : ` behind ${described([socketProxy])}`;
 }
 
 /** The proxy already mounts the socket of a network. */
@@ -115,15 +118,18 @@ function outsideProxyWarning(deployment: Deployment, adminSocket: string): strin
 
 /** Programs such as a dashboard, an updater or a log shipper. One on every host of the project sees all. */
 function readerWarning(readers: readonly ApiReader[], services: readonly PlacedService[]): string[] {
-  const unseenBy = ({ service, socketProxy = service }: ApiReader): PlacedService[] =>
-    services.filter(
-      (each) => each !== service && each.hosts.some((host) => !socketProxy.hosts.includes(host)),
-    );
-  const limited = readers.filter((reader) => unseenBy(reader).length > 0);
+  const hosts = hostsOf(services);
+  const limited = readers.filter(
+    ({ service, socketProxy = service }) => socketProxy.hosts.length < hosts.size,
+  );
   if (limited.length === 0) return [];
-  const unseen = [...new Set(limited.flatMap(unseenBy))];
+
+  const groups = Array.from(
+    Map.groupBy(limited, ({ socketProxy }) => socketProxy),
+    ([socketProxy, group]) => described(group.map(({ service }) => service)) + behind(socketProxy),
+  );
   return [
-    `Docker's socket shows only one host, so ${described(limited.map(({ service }) => service))} cannot see all containers of ${described(unseen)}. A service that must see them needs a container with the socket on each of their hosts.`,
+    `Docker's socket shows only one host, so ${groups.join(', and ')} cannot see all of the project's containers. A service that must see them needs a container with the socket on each of ${listedHosts(hosts)}.`,
   ];
 }
 

@@ -1,7 +1,8 @@
 /** Recognises the reverse proxies that take their routes from Docker's API, and says how each one changes. */
-import { textsOf } from '../named-hosts.ts';
+import { wordsOf } from '../named-hosts.ts';
 import type { PlacedService } from '../placement.ts';
 import type { ComposeService } from '../project.ts';
+import { swarmProviderSettings } from '../swarm/swarm-only.ts';
 import { isCalled } from './docker-api.ts';
 
 /** Where the printed lines mount the directory of a network's discovery socket. */
@@ -11,11 +12,10 @@ export const TRAEFIK_FLAG = `--providers.docker.endpoint=${VIEW_SOCKET}`;
 
 const PROXY_NAME = /proxy|ingress|gateway|router/i;
 const WEB_PORTS: ReadonlySet<unknown> = new Set([80, 443]);
-/** Traefik 3 has a provider for Swarm, and earlier versions have a mode of the provider for Docker. */
-const SWARM_PROVIDER =
-  /^(?:(?:--providers\.|traefik_providers_)(?:swarm|docker[._]swarmmode)|--docker\.swarmmode)(?!=false)/i;
 /** These settings for Swarm have no counterpart, or the printed endpoint replaces them. */
 const OBSOLETE_SETTING = /swarm(?:[._]endpoint)?$|swarmmode|refreshseconds/i;
+/** Traefik 1 has no "providers" in its flags, and does not start with an unknown flag. */
+const VERSION_1_PROVIDER = /^--docker(?:[.=]|$)/i;
 const TRAEFIK_FILE = /^\/(?:etc\/traefik\/?|(?:etc\/traefik\/)?traefik\.(?:ya?ml|toml))$/;
 
 export interface ProxyKind {
@@ -95,13 +95,6 @@ export function asksSwarm({ service: { definition }, kind, routed }: Proxy): boo
   return kind === TRAEFIK && readsFile(definition) && routed.some(hasSwarmRoute);
 }
 
-/** The names of the settings with which Traefik asks for Swarm's services, and not for containers. */
-export function swarmProviderSettings(proxy: ComposeService): string[] {
-  return wordsOf(proxy)
-    .filter((word) => SWARM_PROVIDER.test(word))
-    .map((word) => word.split('=')[0]!);
-}
-
 /** Settings such as `exposedByDefault` must survive, because they keep containers private. */
 export function swarmStep(proxy: ComposeService): string {
   const changes = swarmProviderSettings(proxy).map((setting) =>
@@ -118,12 +111,15 @@ function traefikStep(proxy: ComposeService): string {
     return `set "providers: { docker: { endpoint: '${VIEW_SOCKET}' } }" in its configuration file`;
 
   const words = wordsOf(proxy);
-  const hasEndpoint = words.some((word) => /providers[._]docker[._]endpoint/i.test(word));
+  const hasEndpoint = words.some((word) => /docker[._]endpoint/i.test(word));
   const instead = hasEndpoint ? ' in place of its present endpoint' : '';
   const hasVariables = showsProviders(proxy) && !words.some((word) => word.startsWith('--'));
+  const flag = words.some((word) => VERSION_1_PROVIDER.test(word))
+    ? `--docker.endpoint=${VIEW_SOCKET}`
+    : TRAEFIK_FLAG;
   return hasVariables
     ? `set the variable "TRAEFIK_PROVIDERS_DOCKER_ENDPOINT=${VIEW_SOCKET}"${instead}`
-    : `add Traefik's ${TRAEFIK_FLAG} to its command${instead}`;
+    : `add Traefik's ${flag} to its command${instead}`;
 }
 
 function readsFile(proxy: ComposeService): boolean {
@@ -139,11 +135,6 @@ function readsFile(proxy: ComposeService): boolean {
 function showsProviders(service: ComposeService): boolean {
   const provider = /^(?:--providers\.|traefik_providers_)(?:docker|swarm)|^--docker\.swarmmode/i;
   return wordsOf(service).some((word) => provider.test(word));
-}
-
-/** A command may be one script for a shell. */
-function wordsOf(service: ComposeService): string[] {
-  return textsOf(service).flatMap((setting) => setting.split(/\s+/));
 }
 
 function hasTraefikRoute(labels: ReadonlyMap<string, string>): boolean {

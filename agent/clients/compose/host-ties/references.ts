@@ -60,10 +60,12 @@ function referencesOf(
   );
   const links = definition.links.flatMap((link) => {
     const [target = '', alias = target] = link.split(':');
-    return reference('links to', target, () =>
-      alias === target
-        ? 'The name resolves without the link, so remove the link.'
-        : `The alias "${alias}" does not resolve there, so move it to the network aliases of "${target}".`,
+    // The name of a service resolves on all hosts, so a link without an alias loses nothing.
+    if (alias === target) return [];
+    return reference(
+      'links to',
+      target,
+      () => `The alias "${alias}" does not resolve there, so move it to the network aliases of "${target}".`,
     );
   });
   // Compose gives every dependency without a condition the condition service_started.

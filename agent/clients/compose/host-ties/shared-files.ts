@@ -26,6 +26,7 @@ const SYSTEM_TREES = [
 ];
 /** An agent on every host collects the logs of that host. */
 const LOG_DIRECTORY = '/var/log';
+const PATHS_SHOWN = 3;
 
 interface Mount {
   readonly service: PlacedService;
@@ -57,7 +58,7 @@ export function sharedFileWarnings(project: Project, services: readonly PlacedSe
   const byUsers = Map.groupBy(places, ({ users }) => users.map(({ name }) => name).join());
   return Array.from(byUsers.values(), (group) => {
     const titles = [...new Set(group.flatMap(({ involved }) => involved.map(({ title }) => title)))];
-    return `${listed(titles)} ${titles.length === 1 ? 'is' : 'are'} used by ${described(group[0]!.users)}, but each host has its own copy. If they must share the data, run them on one host, or use a network file system.`;
+    return `${listed(titles, PATHS_SHOWN)} ${titles.length === 1 ? 'is' : 'are'} used by ${described(group[0]!.users)}, but each host has its own copy. If they must share the data, run them on one host, or use a network file system.`;
   });
 }
 
@@ -70,7 +71,9 @@ function isSplit(outer: Mount, inner: Mount): boolean {
 
   // Services that only read a path usually get it with the project's files, whereas a volume starts empty.
   const isExchanged = outer.isWritable || inner.isWritable || (outer.isVolume && inner.isVolume);
-  const areReplicated = outer.isVolume && inner.isVolume && service.hosts.length > 1;
+  // Agents that run on every host are meant to exchange files there.
+  const areAgents = service.isGlobal && inner.service.isGlobal;
+  const areReplicated = outer.isVolume && inner.isVolume && service.hosts.length > 1 && !areAgents;
   return (
     isExchanged &&
     (areReplicated || areApart([service, inner.service])) &&

@@ -9,6 +9,7 @@ import { OverlaydError } from '../../../platform/base/errors.ts';
 import { printable } from '../../../platform/cli/output.ts';
 import { namedHosts, namesOf } from '../named-hosts.ts';
 import type { ComposeService, Project } from '../project.ts';
+import { refusedSettings, swarmProviderSettings } from './swarm-only.ts';
 import { hasSwarmField, templatedValues } from './templates.ts';
 
 export const STACK_KEY = 'x-swarm-stack';
@@ -20,7 +21,15 @@ const decisions = new WeakMap<Project, boolean>();
 
 /** Throws OverlaydError. */
 export function isStackFile(project: Project): boolean {
-  return decisions.getOrInsertComputed(project, () => declaration(project) ?? looksLikeStack(project));
+  return decisions.getOrInsertComputed(
+    project,
+    () => declaration(project) ?? (hasLastingSign(project) || hasPassingSign(project)),
+  );
+}
+
+/** Whether the project would stop counting as a stack file once the user has followed the warnings. */
+export function needsDeclaration(project: Project): boolean {
+  return declaration(project) === undefined && !hasLastingSign(project) && hasPassingSign(project);
 }
 
 export function isSwarmJob({ deploy: { mode } }: ComposeService): boolean {
@@ -57,7 +66,19 @@ function isSet(value: unknown): boolean {
   return typeof value === 'object' ? Object.values(value ?? {}).some(isSet) : value !== undefined;
 }
 
-function looksLikeStack(project: Project): boolean {
+/** Whether the project has a setting that a warning asks to change. */
+function hasPassingSign(project: Project): boolean {
+  return project.services
+    .values()
+    .some(
+      (service) =>
+        refusedSettings(project, service).length > 0 ||
+        swarmProviderSettings(service).length > 0 ||
+        templatedValues(project, service).some(({ text }) => hasSwarmField(text)),
+    );
+}
+
+function hasLastingSign(project: Project): boolean {
   const services = [...project.services.values()];
   const hasOverlay = [...project.networks.values()].some(({ driver }) => driver === 'overlay');
   const keys = hasOverlay ? [...SWARM_KEYS, ...SHARED_KEYS] : SWARM_KEYS;
@@ -67,9 +88,6 @@ function looksLikeStack(project: Project): boolean {
 
   return [...project.services].some(
     ([name, service]) =>
-      keys.some((key) => isSet(service.deploy[key])) ||
-      isSwarmJob(service) ||
-      isCalledAsInSwarm(name) ||
-      templatedValues(project, service).some(({ text }) => hasSwarmField(text)),
+      keys.some((key) => isSet(service.deploy[key])) || isSwarmJob(service) || isCalledAsInSwarm(name),
   );
 }

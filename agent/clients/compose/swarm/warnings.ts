@@ -6,11 +6,12 @@ import { knownKind } from '../host-ties/proxies.ts';
 import { networksOf } from '../networks.ts';
 import type { PlacedService } from '../placement.ts';
 import { containersPerHost } from '../project.ts';
-import type { ComposeService, Project } from '../project.ts';
+import type { Project } from '../project.ts';
 import { hasMesh } from '../published-ports.ts';
 import { groupedBy, quotedNames, servicesThat } from '../service-groups.ts';
 import { deployLabels, hasRefusedAttempts, templatesOf } from './settings.ts';
-import { isStackFile, isSwarmJob } from './stack-file.ts';
+import { STACK_KEY, isStackFile, isSwarmJob, needsDeclaration, swarmName } from './stack-file.ts';
+import { FILE_KINDS, refusedSettings } from './swarm-only.ts';
 
 /** The keys that Compose or the override acts on. Any other key gets a warning, also a future one. */
 const EFFECTIVE = {
@@ -19,8 +20,11 @@ const EFFECTIVE = {
   reservations: ['memory', 'devices'],
   restart_policy: ['condition', 'max_attempts'],
 };
+/** Swarm ignores these keys, and with Compose they give a container more of its host. */
+const HOST_ACCESS_KEYS = ['privileged', 'devices', 'network_mode', 'pid', 'ipc', 'userns_mode'];
 const MODES = /^(?:replicated|global)(?:-job)?$/;
-const FILE_KINDS = ['secrets', 'configs'] as const;
+/** The list of settings is long, so each of them names only a few of its services. */
+const USERS_SHOWN = 3;
 
 export function swarmWarnings(project: Project, deployment: Deployment): string[] {
   const { services } = deployment;
@@ -32,29 +36,19 @@ export function swarmWarnings(project: Project, deployment: Deployment): string[
   if (!isStackFile(project)) return ofAnyProject;
   return [
     ...ofAnyProject,
+    ...declarationWarning(project, services),
     ...labelWarning(project, services),
     ...restartWarning(services),
     ...ingressWarning(deployment),
     ...ignoredWarning(project, services),
+    ...accessWarning(services),
   ];
 }
 
-/** Compose's `config` accepts these settings, and `up` then fails. */
 function refusalWarning(project: Project, services: readonly PlacedService[]): string[] {
-  const refusedOf = (service: ComposeService): string[] => [
-    ...FILE_KINDS.flatMap((kind) =>
-      service[kind].flatMap(({ source }) => {
-        const key = ['external', 'driver', 'template_driver'].find(
-          (each) => project[kind].get(source)?.[each],
-        );
-        return key === undefined ? [] : `${kind}.${source}.${key}`;
-      }),
-    ),
-    ...service.volumes.filter(({ type }) => type === 'cluster').map(() => 'a volume of the type cluster'),
-  ];
-  const refused = new Set(services.flatMap(({ definition }) => refusedOf(definition)));
+  const refused = new Set(services.flatMap(({ definition }) => refusedSettings(project, definition)));
   if (refused.size === 0) return [];
-  const users = services.filter(({ definition }) => refusedOf(definition).length > 0);
+  const users = services.filter(({ definition }) => refusedSettings(project, definition).length > 0);
   return [
     `Compose cannot start ${quotedNames(users)}, because only Swarm supports ${listed([...refused], Infinity)}. Remove these settings, and give each secret and config a "file" with its final content on the service's hosts.`,
   ];
@@ -99,6 +93,13 @@ function templateWarning(project: Project, services: readonly PlacedService[]): 
     : '';
   return [
     `only Swarm can fill in the templates in ${list}. Replace each with its value, or with a variable of Compose.${volumes}`,
+  ];
+}
+
+function declarationWarning(project: Project, services: readonly PlacedService[]): string[] {
+  if (!needsDeclaration(project)) return [];
+  return [
+    `once you have changed the settings that need Swarm, nothing shows that this is a stack file. Add "${STACK_KEY}: true" at the top, so that names such as ${swarmName(project, services[0]!.name)} keep resolving.`,
   ];
 }
 
@@ -158,10 +159,23 @@ function ingressWarning(deployment: Deployment): string[] {
 function ignoredWarning(project: Project, services: readonly PlacedService[]): string[] {
   const ignored = groupedBy(services, (service) => ignoredSettings(project, service));
   if (ignored.size === 0) return [];
-  const list = Array.from(ignored, ([setting, users]) => `${setting} (${quotedNames(users)})`).join(', ');
   const isUpdated = ignored.has('update_config') || ignored.has('rollback_config');
   const update = isUpdated ? ' To update a service without an outage, update one host at a time.' : '';
-  return [`these features need Swarm, and have no effect now: ${list}.${update}`];
+  return [`these features need Swarm, and have no effect now: ${withUsers(ignored)}.${update}`];
+}
+
+function accessWarning(services: readonly PlacedService[]): string[] {
+  const keys = groupedBy(services, ({ definition }) => HOST_ACCESS_KEYS.filter((key) => definition[key]));
+  if (keys.size === 0) return [];
+  return [
+    `Swarm ignores these settings, but Compose applies them: ${withUsers(keys)}. Remove those that the containers do not need.`,
+  ];
+}
+
+function withUsers(settings: ReadonlyMap<string, readonly PlacedService[]>): string {
+  return Array.from(settings, ([setting, users]) => `${setting} (${quotedNames(users, USERS_SHOWN)})`).join(
+    ', ',
+  );
 }
 
 function ignoredSettings(project: Project, placed: PlacedService): string[] {

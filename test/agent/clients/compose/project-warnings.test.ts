@@ -8,7 +8,6 @@ const dependsOn = (condition: string): object => ({ depends_on: { db: { conditio
 void tap.test('settings that name another service', async (t) => {
   const cases: [setting: object, warning: RegExp][] = [
     [{ links: ['db:database'] }, /has links to "db", which does not run on b\. The alias "database"/],
-    [{ links: ['db'] }, /has links to "db".* remove the link/],
     [{ volumes_from: ['db:ro'] }, /has volumes_from for "db", which does not run on b\./],
     [{ network_mode: 'service:db' }, /has network_mode for "db"/],
     [{ pid: 'service:db' }, /has pid for "db"/],
@@ -25,6 +24,7 @@ void tap.test('settings that name another service', async (t) => {
   }
   for (const setting of [
     dependsOn('service_started'),
+    { links: ['db'] },
     { volumes_from: ['container:db'] },
     { network_mode: 'host' },
   ])

@@ -84,6 +84,10 @@ void tap.test('a Traefik that asks Swarm', async (t) => {
     asking({ command: null, environment: { TRAEFIK_PROVIDERS_SWARM: 'true' } }),
     /set the variable.*remove TRAEFIK_PROVIDERS_SWARM\./,
   );
+  t.match(
+    asking({ command: ['--docker', '--docker.swarmMode'] }),
+    "add Traefik's --docker.endpoint=unix:///view/docker.sock to its command; remove --docker.swarmMode.",
+  );
   t.match(asking({ command: null }), /asks Swarm.*configuration file; move the other settings/);
   t.notMatch(asking({ command: ['--providers.docker.swarmMode=false'] }), 'the proxy');
 
@@ -95,8 +99,11 @@ void tap.test('other programs with the socket share one warning', async (t) => {
   const reader = { ...on('a'), ...SOCKET };
   t.match(
     warningsOf({ updater: reader, cron: reader, app: APP }),
-    /^Docker's socket shows only one host, so "updater" \(on a\), "cron" \(on a\) cannot see all containers of "app" \(on b\)[^\n]+$/,
+    /^Docker's socket shows only one host, so "updater" \(on a\), "cron" \(on a\) cannot see all [^\n]+ on each of a, b\.$/,
   );
   t.equal(warningsOf({ updater: { ...reader, ...on('a', 'b') }, app: APP }), '');
   t.equal(warningsOf({ updater: reader, app: on('a') }), '');
+
+  const client = { ...on('b'), environment: { DOCKER_HOST: 'tcp://api:2375' } };
+  t.match(warningsOf({ api: reader, ui: client }), 'so "ui" (on b) behind "api" (on a) cannot see all');
 });

@@ -14,7 +14,10 @@ void tap.test('volumes', async (t) => {
   t.match(apart(data, data), 'volume "data" is used by "db" (on a), "web" (on b)');
   t.match(warningsOf({ db: { ...on('a', 'b'), ...data } }), 'volume "data" is used by "db" (on a, b)');
   t.equal(apart(data, { ...data, ...on('a') }), '');
-  t.equal(warningsOf({ agent: { ...data, deploy: { mode: 'global' } } }), '');
+  const agent = (): object => ({ ...volume('data'), deploy: { mode: 'global' } });
+  t.equal(warningsOf({ agent: agent() }), '');
+  t.equal(warningsOf({ writer: agent(), reader: agent() }), '');
+  t.match(warningsOf({ writer: agent(), reader: { ...on('a'), ...data } }), 'volume "data" is used by');
   for (const shared of [{ driver: 'rclone' }, { driver_opts: { type: 'nfs4' } }])
     t.equal(apart(data, data, { volumes: { data: shared } }), '', JSON.stringify(shared));
 });
@@ -70,6 +73,8 @@ void tap.test("other paths, and the host's own files", async (t) => {
 
 void tap.test('one warning for each group of services', async (t) => {
   t.match(apart(volume('a', 'b'), volume('a', 'b')), /^volume "a", volume "b" are used by [^\n]+$/);
+  const many = ['a', 'b', 'c', 'd', 'e'];
+  t.match(apart(volume(...many), volume(...many)), 'volume "c" and 2 more are used by');
   const services = {
     backup: { ...on('a'), ...bind('/srv', true) },
     db: { ...on('b'), ...bind('/srv/db') },

@@ -13,6 +13,7 @@ void tap.test('a setting that makes no sense without Swarm marks a stack file', 
     { deploy: { update_config: { order: 'start-first' } } },
     { deploy: { placement: { constraints: ['node.hostname == a'] } } },
     { deploy: { mode: 'replicated-job' } },
+    { command: ['--providers.swarm'] },
     { hostname: '{{ .Node.Hostname }}' },
     { environment: { DB_HOST: 'shop_db' } },
     { environment: { URL: 'postgres://me:secret@shop_db/orders' } },
@@ -21,6 +22,7 @@ void tap.test('a setting that makes no sense without Swarm marks a stack file', 
   ];
   for (const setting of settings) t.ok(isStack(setting), JSON.stringify(setting));
   t.ok(isStack({ deploy: { replicas: 2 } }, OVERLAY));
+  t.ok(isStack({ secrets: [{ source: 'key' }] }, { secrets: { key: { external: true } } }));
 });
 
 void tap.test('the settings of ordinary projects do not', async (t) => {

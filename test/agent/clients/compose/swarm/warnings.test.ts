@@ -106,3 +106,27 @@ void tap.test('one warning lists the features without effect, also unknown ones'
     `these features need Swarm, and have no effect now: ${features.join(', ')}. To update a service without an outage, update one host at a time.`,
   );
 });
+
+void tap.test('a feature of many services names a few of them', async (t) => {
+  const services = ['s1', 's2', 's3', 's4', 's5'].map(
+    (name) => [name, { ...RUNNING, deploy: { update_config: { parallelism: 1 } } }] as const,
+  );
+  t.match(warningsOf(Object.fromEntries(services)), 'update_config ("s1", "s2", "s3" and 2 more).');
+});
+
+void tap.test('settings that only Compose applies', async (t) => {
+  const web = { privileged: true, network_mode: 'host', networks: {} };
+  t.match(inStack(web), 'but Compose applies them: privileged ("web"), network_mode ("web").');
+  t.equal(warningsOf({ web: { ...RUNNING, ...web } }), '', 'an ordinary project');
+});
+
+void tap.test('a stack file whose only sign the user is told to remove', async (t) => {
+  const web = { ...RUNNING, configs: [{ source: 'page' }] };
+  const top = { configs: { page: { external: true } } };
+  t.match(
+    warningsOf({ web }, { top }),
+    'Add "x-swarm-stack: true" at the top, so that names such as shop_web',
+  );
+  t.notMatch(inStack(web, top), 'x-swarm-stack');
+  t.notMatch(warningsOf({ web: { ...web, deploy: { labels: { a: 'b' } } } }, { top }), 'x-swarm-stack');
+});
