@@ -182,6 +182,11 @@ export class Space {
     );
   }
 
+  /** A former address of an asker that a service has taken since its release. */
+  lostToService(askers: Askers): bigint | undefined {
+    return this.holders.ofBefore(askers, (address) => this.#virtual.has(address));
+  }
+
   #isExcluded(address: bigint): boolean {
     return this.isSpecial(address) || this.#virtual.has(address);
   }

@@ -62,7 +62,8 @@ export class HandOut {
         ? await pool.until(() => this.#takeMoved(pool, address, options), WITHDRAWAL_MS)
         : undefined) ??
       (await pool.until(take, mayMove ? REQUEST_MS - WITHDRAWAL_MS : REQUEST_MS)) ??
-      (pool.hasBusyDonor ? await pool.until(take, BUSY_MS) : undefined);
+      (pool.hasBusyDonor ? await pool.until(take, BUSY_MS) : undefined) ??
+      (address === undefined ? await this.#takeBack(pool, options) : undefined);
     if (found !== undefined) return `${pool.text(found)}${suffix}`;
     // The network was created on several hosts at once, and another host's definition won: its pool replaces
     // this one.
@@ -71,6 +72,16 @@ export class HandOut {
     const error = noAddressError(pool, 'address', address);
     pool.pool.stopAsking();
     throw error;
+  }
+
+  /**
+   * In a full subnet, a service without a virtual IP takes the address of the next container that stops. That
+   * container must be able to start again, so it gets its address back if no host has another one.
+   */
+  async #takeBack(pool: NetworkPool, options: AddressRequest): Promise<bigint | undefined> {
+    const former = pool.pool.space.lostToService(options.askers ?? []);
+    if (former === undefined) return undefined;
+    return pool.until(() => this.#take(pool, former, options), WITHDRAWAL_MS);
   }
 
   /** Like `#take`, but waits while another host announces the address or refuses it as taken. */

@@ -71,6 +71,7 @@ void t.test('no container gets a virtual IP by chance, even if it has had that a
 
   space.setVirtual(new Set(VIRTUAL));
   test.not(space.next([subnet], ['web']), at(150));
+  test.strictSame([space.lostToService(['web']), space.lostToService(['db'])], [at(150), undefined]);
   test.equal(fill(space).length, 250);
   test.notOk(VIRTUAL.some((address) => space.isUsed(address)));
   test.strictSame([space.hasFree([subnet]), space.toGive([subnet])], [false, undefined]);
