@@ -21,6 +21,8 @@ export interface DriverOptions {
   readonly hosts: number;
   /** Further arguments of `overlayd run`. */
   readonly args?: readonly string[];
+  /** Further arguments that differ from host to host. */
+  readonly argsOf?: (index: number) => readonly string[];
   readonly cluster?: ClusterKind;
   readonly dockerd?: DockerdOptions;
   /** By host, the main.js of its first daemon, if that is not the current build. */
@@ -92,6 +94,7 @@ export class DriverHosts {
     const engine = this.engine(index);
     const { pluginOf = () => '/run/docker/plugins/overlayd.sock', args: more = [] } = this.#options;
     const args = ['--docker-socket', engine.socket, '--docker-plugin', pluginOf(index), ...more];
+    args.push(...(this.#options.argsOf?.(index) ?? []));
     const daemon = engine.host.startDaemon({ wrapper: engine.wrapper, args, program });
     this.daemons[index] = daemon;
     return daemon;

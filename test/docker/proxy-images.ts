@@ -33,10 +33,10 @@ export const IMAGES = {
 } as const;
 type Program = keyof typeof IMAGES;
 
-export const programPath = (program: Program): string =>
+export const programPath = (program: string): string =>
   fileURLToPath(new URL(`.cache/${program}/${program}`, PROGRAM_ROOT));
 
-export function programsProblem(programs: readonly Program[]): string | undefined {
+export function programsProblem(programs: readonly string[]): string | undefined {
   const lacking = programs.find((program) => !existsSync(programPath(program)));
   return lacking === undefined ? undefined : `${lacking} could not be fetched from conda-forge`;
 }

@@ -218,6 +218,13 @@ const RUNTIMES = [
     args: ['caddy', 'caddy'],
   },
   {
+    name: 'gitea',
+    what: 'Gitea',
+    files: /^test\/docker\/internal-requests\./,
+    script: 'conda-program.sh',
+    args: ['gitea', 'gitea'],
+  },
+  {
     name: 'compose2',
     what: 'Compose 2',
     files:
@@ -228,7 +235,7 @@ const RUNTIMES = [
   {
     name: 'compose-newest',
     what: 'the newest Compose',
-    files: /^test\/(netns\/.+\/compose|docker\/compose-(bridge|hosts|stack))\./,
+    files: /^test\/(netns\/.+\/compose|docker\/(compose-(bridge|hosts|stack)|virtual-ips))\./,
     script: 'conda-program.sh',
     args: ['docker-compose', 'docker-compose'],
   },
