@@ -96,7 +96,17 @@ async function checkPolicy(t: Test, release: Release, daemon: Daemon): Promise<v
   await prints('policy', 'policy', 'ls');
   if (release === '762d6c3') return;
   await prints('rules', 'policy', 'show', 'teal');
-  await prints('ranges-teal', 'networks', 'ranges', 'teal');
+
+  // The lower bound of another host's free addresses is not stored, and leaves out the service block.
+  const withoutBounds = (ranges: unknown): object =>
+    JSON.parse(JSON.stringify(ranges).replaceAll(/">=\d+"/g, '">="')) as object;
+  const ranges = async (): Promise<object> => withoutBounds(await daemon.json('networks', 'ranges', 'teal'));
+  await shows(
+    t,
+    `${daemon.host.name}: ranges`,
+    ranges,
+    withoutBounds(printed(release, 'ranges-teal', daemon)),
+  );
 }
 
 /** Since 0.6.0, the sample has a confined network with an egress host and discovery, and a service's port. */
@@ -106,9 +116,9 @@ async function checkOptions(t: Test, release: Release, daemon: Daemon): Promise<
   await prints('network-jobs', 'networks', 'inspect', 'jobs');
   await prints('rules-jobs', 'policy', 'show', 'jobs');
 
-  // The namespaces were attached again without their own ports.
-  const withoutBackends = (services: readonly object[]): object[] =>
-    services.map((service) => ({ ...service, members: [] }));
+  // The namespaces were attached again without their own ports, and virtual IPs have moved into the subnet.
+  const withoutBackends = (services: readonly { addresses?: string[] }[]): object[] =>
+    services.map((service) => ({ ...service, addresses: service.addresses?.length, members: [] }));
   const services = async (): Promise<object> => withoutBackends(await daemon.json<object[]>('services'));
   const expected = withoutBackends(printed(release, 'services', daemon) as object[]);
   await shows(t, `${daemon.host.name}: services and their ports`, services, expected);

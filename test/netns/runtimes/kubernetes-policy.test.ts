@@ -272,7 +272,7 @@ async function checkContainer(t: Test, cluster: Cluster, web: Pod, api: Pod, too
   server.put('endpointslices', sliceObject('shop', 'front', POD_PORTS, [web.ip, api.ip]));
   const vip = await until('the Service has a virtual IP', WAIT_MS, async () => {
     const address = await addressOf('front.shop.svc');
-    return /^10\.244\.(24[89]|25[01])\./.test(address) && address;
+    return /^10\.244\.(17[6-9]|18\d|19[01])\./.test(address) && address;
   });
   for (const { name } of [web, api]) await probe.reach({ to: vip, port: 80 }, name);
   const running = await talk(probe, vip);
