@@ -52,7 +52,7 @@ async function twinsMerge(t: Test, donorOptions: { program?: string }): Promise<
   const rival = await run(current, 'rival', ipOf(db.attachment));
   t.strictSame(
     [ipOf(db.attachment), ipOf(web.attachment)],
-    ['10.62.0.2', '10.62.0.128'],
+    ['10.62.0.2', '10.62.0.192'],
     'twins start apart',
   );
   partition('del', [donor.host], [current.host]);
