@@ -120,6 +120,9 @@ export interface Endpoint {
   readonly isRestored?: boolean | undefined;
 }
 
+/** The virtual IPs that a client can use. Until 0.10.0: `also-former` if 0.8.0 has started the client. */
+export type VirtualIpAccess = 'none' | 'subnet' | 'also-former';
+
 /** The container or machine behind an endpoint. */
 export interface Workload {
   readonly name: string;

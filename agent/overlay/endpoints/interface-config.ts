@@ -9,7 +9,7 @@ import type { Endpoint } from './endpoint.ts';
 export interface InterfaceConfig {
   /** The default gateway of each address family that has one. */
   readonly gateways: { readonly 4: string | undefined; readonly 6: string | undefined };
-  /** Until 0.10.0: the on-link routes that 0.8.0 has given the container, for an interface that is replaced. */
+  /** Until 0.10.0: the on-link routes that 0.8.0 has given the container, which a new interface needs. */
   readonly routes: readonly string[];
   /** The named prefixes that the container reaches via the network's gateway and another host. */
   readonly prefixes: readonly string[];

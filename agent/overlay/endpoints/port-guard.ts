@@ -3,8 +3,9 @@
  *
  * The packet core drops frames from addresses that a container was not given, and reports them. The container
  * gets such an address if it has CAP_NET_ADMIN, the address is in the network's subnet, and neither a running
- * container nor a service has it. Its port is then bound to the address, and announces it again. If two containers
- * take the same address, the later announcement wins on all hosts, and the other port loses the binding.
+ * container nor a service has it. Its port is then bound to the address, and announces it again. If two
+ * containers take the same address, the later announcement wins on all hosts, and the other port loses the
+ * binding.
  *
  * A port also loses an address that its container no longer answers for. A former holder is then probed
  * (proto/view/address-checks.ts), and its reply arrives here as a dropped frame.

@@ -3,8 +3,13 @@ import type { NamedNetwork } from '../../../proto/names/lookup.ts';
 import { identify } from '../../../proto/services/containers.ts';
 import type { StateNode } from '../../../proto/state/interface.ts';
 import type { Winner } from '../../../proto/view/network-table.ts';
-import type { Container, Endpoint, SearchedNetwork, Workload } from '../endpoints/endpoint.ts';
-import type { VirtualIpAccess } from '../services/known-services.ts';
+import type {
+  Container,
+  Endpoint,
+  SearchedNetwork,
+  VirtualIpAccess,
+  Workload,
+} from '../endpoints/endpoint.ts';
 
 export interface NameSources {
   readonly self: string;

@@ -20,6 +20,7 @@ import { BACKEND_MAX, SERVICE_MAX } from '../../datapath/dataplane/shared/core-a
 import type { Dataplane } from '../../datapath/dataplane/dataplane.ts';
 import type { Feature } from '../../platform/feature/feature.ts';
 import type { Metric } from '../../platform/metrics/metric.ts';
+import type { VirtualIpAccess } from '../endpoints/endpoint.ts';
 import type { ServiceBlocks } from '../ipam/service-blocks.ts';
 import { servicesApi } from './api.ts';
 import { serviceLimits, servicesFindings, withoutAddress } from './findings.ts';
@@ -30,7 +31,6 @@ import type {
   KnownServicesOptions,
   ProjectClient,
   VirtualAddress,
-  VirtualIpAccess,
 } from './known-services.ts';
 import { listServices, withPublished } from './listing.ts';
 import type { SharedPorts } from './listing.ts';

@@ -15,6 +15,7 @@ import type { BalancedName } from '../../../proto/services/stable-addresses.ts';
 import type { Winner } from '../../../proto/view/network-table.ts';
 import { monotonicMs } from '../../platform/base/clock.ts';
 import { FORMER_CLIENT } from '../../datapath/dataplane/dataplane.ts';
+import type { VirtualIpAccess } from '../endpoints/endpoint.ts';
 import type { ChosenView } from './chosen-view.ts';
 import { NO_HOLDERS } from './names-file.ts';
 import type { VipHolders } from './names-file.ts';
@@ -39,9 +40,6 @@ export interface KnownServicesOptions extends NetworkNamesOptions {
   /** The names that held a virtual IP before the daemon restarted. */
   readonly restored?: (vni: number) => VipHolders;
 }
-
-/** The virtual IPs that a client can use. Until 0.10.0: `also-former` if 0.8.0 has started the client. */
-export type VirtualIpAccess = 'none' | 'subnet' | 'also-former';
 
 /** A client that belongs to a Compose project. */
 export interface ProjectClient {
