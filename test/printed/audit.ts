@@ -91,7 +91,8 @@ export class Audit {
     const [, key, value] = /^([a-z][a-z-]*): "?([^\s"]+)"?$/.exec(code) ?? [];
     this.#variables(where, code);
     if (key !== undefined) {
-      if (OPTIONS.some((each) => each.key === key) || key.includes('-'))
+      // A key that begins with "x-" belongs to a Compose file.
+      if (OPTIONS.some((each) => each.key === key) || (key.includes('-') && !key.startsWith('x-')))
         this.#report(where, code, settingProblem(key, value));
     } else if (code.startsWith('--')) {
       // The manifest of Kubernetes has the flag --kubernetes.
