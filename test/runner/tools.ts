@@ -73,7 +73,7 @@ const RUNTIMES = [
     name: 'podman5',
     what: 'Podman 5',
     files:
-      /^test\/(docker\/podman|soak\/(podman-(parity|first-query)|docker-(egress-hosts|stalled-disk)|encrypt-runtimes))\./,
+      /^test\/(docker\/(podman|start-checks)|soak\/(podman-(parity|first-query)|docker-(egress-hosts|stalled-disk)|encrypt-runtimes))\./,
     script: 'podman5.sh',
     args: [],
     newestFile: 'bin/aardvark-dns',
