@@ -1,11 +1,11 @@
 /**
- * Finds Compose and runs its command `config`, which needs no Docker daemon. Only the inspection of an
- * image asks the engine.
+ * Finds Compose and runs it. Its command `config` needs no Docker daemon.
  *
  * Compose runs in the caller's directory and environment, and gets the paths as the user has given them. It
  * therefore finds the same `.env` file and project name as the user's own commands.
  */
-import { execFile } from 'node:child_process';
+import { execFile, spawn } from 'node:child_process';
+import type { ChildProcess, StdioOptions } from 'node:child_process';
 import { parse } from 'yaml';
 import { z } from 'zod';
 import { OverlaydError } from '../../platform/base/errors.ts';
@@ -68,6 +68,19 @@ export class ComposeProgram {
         hint: `${INSTALL} Under sudo, Compose must be installed for all users.`,
       })
     );
+  }
+
+  /** The same Compose, for the Docker behind another socket. */
+  on(dockerSocket: string): ComposeProgram {
+    const others = { DOCKER_CONTEXT: undefined, DOCKER_TLS_VERIFY: undefined, DOCKER_CERT_PATH: undefined };
+    const environment = { ...this.#environment, ...others, DOCKER_HOST: `unix://${dockerSocket}` };
+    return new ComposeProgram(this.#argv, environment);
+  }
+
+  /** Starts any command of Compose, without a time limit. */
+  spawn(words: readonly string[], stdio: StdioOptions, variables: Environment = {}): ChildProcess {
+    const [file, ...args] = [...this.#argv, ...words];
+    return spawn(file!, args, { stdio, env: { ...this.#environment, ...variables } });
   }
 
   /** Returns the project as YAML. Throws OverlaydError with Compose's own message. */

@@ -89,13 +89,13 @@ export class DockerApi {
   async networks(driver?: string, signal?: AbortSignal): Promise<DockerNetwork[]> {
     const filters =
       driver === undefined ? '' : `?filters=${encodeURIComponent(JSON.stringify({ driver: [driver] }))}`;
-    return this.#get(`/networks${filters}`, z.array(networkSchema), signal);
+    return this.get(`/networks${filters}`, z.array(networkSchema), signal);
   }
 
   /** The network with its containers; undefined if none has this ID or name. */
   async network(id: string): Promise<DockerNetwork | undefined> {
     try {
-      return await this.#get(`/networks/${encodeURIComponent(id)}`, networkSchema);
+      return await this.get(`/networks/${encodeURIComponent(id)}`, networkSchema);
     } catch (error) {
       if (error instanceof OverlaydError && error.details['status'] === 404) return undefined;
       throw error;
@@ -105,11 +105,11 @@ export class DockerApi {
   /** Services of swarm on a network, as this node knows them. */
   async swarmServices(network: string): Promise<SwarmService[]> {
     const path = `/networks/${encodeURIComponent(network)}?verbose=true`;
-    return Object.values((await this.#get(path, swarmNetworkSchema)).Services);
+    return Object.values((await this.get(path, swarmNetworkSchema)).Services);
   }
 
   info(): Promise<DockerInfo> {
-    return this.#get('/info', infoSchema);
+    return this.get('/info', infoSchema);
   }
 
   /** IDs of running containers. */
@@ -127,23 +127,23 @@ export class DockerApi {
 
   /** Resolves when the container runs. Docker calls the driver meanwhile. */
   start(id: string): Promise<void> {
-    return this.#change('POST', `/containers/${encodeURIComponent(id)}/start`);
+    return this.change('POST', `/containers/${encodeURIComponent(id)}/start`);
   }
 
   /**
    * `spec` is the body of Docker's request. Docker calls the driver meanwhile, as in the next two methods.
    */
   createNetwork(spec: object): Promise<void> {
-    return this.#change('POST', '/networks/create', spec);
+    return this.change('POST', '/networks/create', spec);
   }
 
   removeNetwork(id: string): Promise<void> {
-    return this.#change('DELETE', `/networks/${encodeURIComponent(id)}`);
+    return this.change('DELETE', `/networks/${encodeURIComponent(id)}`);
   }
 
   disconnect(network: string, container: string): Promise<void> {
     const path = `/networks/${encodeURIComponent(network)}/disconnect`;
-    return this.#change('POST', path, { Container: container, Force: true });
+    return this.change('POST', path, { Container: container, Force: true });
   }
 
   /**
@@ -152,19 +152,19 @@ export class DockerApi {
    */
   existing(networks: readonly string[], signal: AbortSignal): Promise<ExistingContainer[]> {
     const filters = encodeURIComponent(JSON.stringify(networks.length === 0 ? {} : { network: networks }));
-    return this.#get(`/containers/json?all=1&filters=${filters}`, z.array(existingSchema), signal);
+    return this.get(`/containers/json?all=1&filters=${filters}`, z.array(existingSchema), signal);
   }
 
   /** The labels of the containers with these IDs, or of all. Docker answers this while a container starts. */
   labelled(ids?: readonly string[], signal?: AbortSignal): Promise<LabelledContainer[]> {
     const filters = ids === undefined ? '' : `&filters=${encodeURIComponent(JSON.stringify({ id: ids }))}`;
-    return this.#get(`/containers/json?all=1${filters}`, z.array(labelledSchema), signal);
+    return this.get(`/containers/json?all=1${filters}`, z.array(labelledSchema), signal);
   }
 
   /** Like `labelled`, for the containers of this name. A dot in it matches any character. */
   named(name: string, signal?: AbortSignal): Promise<LabelledContainer[]> {
     const filters = encodeURIComponent(JSON.stringify({ name: [`^/?${name}$`] }));
-    return this.#get(`/containers/json?all=1&filters=${filters}`, z.array(labelledSchema), signal);
+    return this.get(`/containers/json?all=1&filters=${filters}`, z.array(labelledSchema), signal);
   }
 
   /** Whether a container holds the namespaces of a pod. Only Podman has this route. */
@@ -174,12 +174,12 @@ export class DockerApi {
   }
 
   container(id: string, signal?: AbortSignal): Promise<DockerContainer> {
-    return this.#get(`/containers/${encodeURIComponent(id)}/json`, containerSchema, signal);
+    return this.get(`/containers/${encodeURIComponent(id)}/json`, containerSchema, signal);
   }
 
   async imageLabels(id: string): Promise<Readonly<Record<string, string>>> {
     const path = `/images/${encodeURIComponent(id)}/json`;
-    const labels = this.#imageLabels.get(id) ?? (await this.#get(path, imageSchema)).Config?.Labels ?? {};
+    const labels = this.#imageLabels.get(id) ?? (await this.get(path, imageSchema)).Config?.Labels ?? {};
     if (this.#imageLabels.size >= CACHED_IMAGES_MAX) this.#imageLabels.clear();
     this.#imageLabels.set(id, labels);
     return labels;
@@ -187,7 +187,7 @@ export class DockerApi {
 
   /** The ID of an image whose only platform on this host has this manifest, and so has the same labels. */
   async imageWithManifest(digest: string): Promise<string | undefined> {
-    const images = await this.#get('/images/json?manifests=1', z.array(listedImageSchema));
+    const images = await this.get('/images/json?manifests=1', z.array(listedImageSchema));
     return images.find(({ Manifests }) => {
       const platforms = Manifests?.filter(({ Kind, Available }) => Kind === 'image' && Available === true);
       return platforms?.length === 1 && platforms[0]?.ID === digest;
@@ -198,7 +198,7 @@ export class DockerApi {
   async sharing(id: string, state: 'running' | 'not running' = 'running'): Promise<string[]> {
     const filters = encodeURIComponent(JSON.stringify({ status: NOT_RUNNING_STATES }));
     const query = state === 'running' ? '' : `?all=1&filters=${filters}`;
-    const rows = await this.#get(`/containers/json${query}`, z.array(listedSchema));
+    const rows = await this.get(`/containers/json${query}`, z.array(listedSchema));
     return rows.filter(({ HostConfig }) => HostConfig.NetworkMode === `container:${id}`).map(({ Id }) => Id);
   }
 
@@ -214,6 +214,29 @@ export class DockerApi {
     } catch (error) {
       throw this.#asError(error);
     }
+  }
+
+  /** `route` has no version. */
+  async change(
+    method: 'POST' | 'DELETE',
+    route: string,
+    body?: object,
+    silenceMs = CHANGE_MS,
+  ): Promise<void> {
+    const path = `/v${await this.version()}${route}`;
+    try {
+      const answer = await this.#requests.send(path, { method, body, silenceMs });
+      const { statusCode = 0 } = answer;
+      const text = await readBounded(answer);
+      // Docker answers 304 if nothing had to change.
+      if (statusCode >= 300 && statusCode !== 304) throw refused(path, statusCode, text);
+    } catch (error) {
+      throw this.#asError(error);
+    }
+  }
+
+  async get<T>(path: string, schema: z.ZodType<T>, signal?: AbortSignal): Promise<T> {
+    return this.#exchange(`/v${await this.version()}${path}`, schema, signal);
   }
 
   close(): void {
@@ -233,25 +256,8 @@ export class DockerApi {
   }
 
   async #containers(query: string): Promise<string[]> {
-    const rows = await this.#get(`/containers/json${query}`, z.array(listedSchema));
+    const rows = await this.get(`/containers/json${query}`, z.array(listedSchema));
     return rows.map(({ Id }) => Id);
-  }
-
-  async #change(method: 'POST' | 'DELETE', route: string, body?: object): Promise<void> {
-    const path = `/v${await this.version()}${route}`;
-    try {
-      const answer = await this.#requests.send(path, { method, body, silenceMs: CHANGE_MS });
-      const { statusCode = 0 } = answer;
-      const text = await readBounded(answer);
-      // Docker answers 304 if nothing had to change.
-      if (statusCode >= 300 && statusCode !== 304) throw refused(path, statusCode, text);
-    } catch (error) {
-      throw this.#asError(error);
-    }
-  }
-
-  async #get<T>(path: string, schema: z.ZodType<T>, signal?: AbortSignal): Promise<T> {
-    return this.#exchange(`/v${await this.version()}${path}`, schema, signal);
   }
 
   async #exchange<T>(path: string, schema: z.ZodType<T>, signal?: AbortSignal): Promise<T> {
