@@ -42,7 +42,7 @@ echo 'nameserver 127.0.0.1' >/etc/resolv.conf
 sysctl -qw net.ipv4.ip_forward=1 net.ipv6.conf.all.forwarding=1
 `;
 
-/** The directory into which the test runner has unpacked a runtime (test/runner/tools.ts). */
+/** The directory into which the test runner has unpacked a runtime. */
 export function runtimeDirectory(name: Runtime): string {
   return join(ROOT, '.cache', name, 'bin');
 }

@@ -1,4 +1,4 @@
-/** The Helm chart, and the program that the test runner has unpacked (test/runner/tools.ts). */
+/** The Helm chart, and the program that the test runner has unpacked. */
 import { existsSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
 import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';

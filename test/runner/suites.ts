@@ -157,7 +157,7 @@ function variantsOf(file: string): Job[] {
 }
 
 /** The modules under test/ that a file imports, directly or through others. */
-function imports(root: string, file: string): Set<string> {
+export function imports(root: string, file: string): Set<string> {
   const found = new Set([file]);
   for (const each of found) {
     const source = readFileSync(join(root, each), 'utf8');

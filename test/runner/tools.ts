@@ -8,6 +8,7 @@ import { existsSync, renameSync, rmSync } from 'node:fs';
 import { delimiter, join } from 'node:path';
 import { findRights, tryTestbed } from '../../agent/clients/demo/rights.js';
 import { findProgram } from '../programs.ts';
+import { CACHED_PROGRAMS, programsOf } from './cached-programs.ts';
 import { say } from './report.ts';
 import { isPortable, isUnit } from './suites.ts';
 import type { Job, Variant } from './suites.ts';
@@ -64,211 +65,6 @@ const ALL_PACKAGES: Packages = {
   '/usr/share/gocode/src/github.com/hashicorp/memberlist': 'golang-github-hashicorp-memberlist-dev',
 };
 
-/**
- * The container runtimes besides Docker, virtual machines, and other large programs. Each is fetched only
- * for the test files that run it.
- */
-const RUNTIMES = [
-  {
-    name: 'podman5',
-    what: 'Podman 5',
-    files:
-      /^test\/(docker\/(podman|start-checks)|soak\/(podman-(parity|first-query)|docker-(egress-hosts|stalled-disk)|encrypt-runtimes))\./,
-    script: 'podman5.sh',
-    args: [],
-    newestFile: 'bin/aardvark-dns',
-  },
-  { name: 'podman3', what: 'Podman 3', files: /^test\/soak\/podman-cni\./, script: 'podman3.sh', args: [] },
-  {
-    name: 'podman4',
-    what: 'Podman 4',
-    files: /^test\/soak\/podman-(cni|first-query)\./,
-    script: 'unpack-packages.sh',
-    args: [
-      'podman',
-      'conmon',
-      'containernetworking-plugins',
-      'golang-github-containernetworking-plugin-dnsname',
-      'dnsmasq-base',
-    ],
-    newestFile: 'unpacked/usr/lib/cni/dnsname',
-  },
-  {
-    name: 'firewalld2',
-    what: 'firewalld 2',
-    files: /^test\/soak\/drills-gateway\./,
-    script: 'firewalld2.sh',
-    args: [],
-  },
-  {
-    name: 'debian13',
-    what: 'Debian 13',
-    files: /^test\/soak\/(handover-packages|readme)\./,
-    script: 'debian13.sh',
-    args: [],
-  },
-  {
-    name: 'debian13-guest',
-    what: 'Debian 13 with its kernel',
-    files: /^test\/soak\/guest\/whole-machine\./,
-    script: 'debian13.sh',
-    args: ['--guest'],
-  },
-  {
-    name: 'npm-versions',
-    what: 'npm 11 and 12',
-    files: /^test\/soak\/npm-install\./,
-    script: 'npm.sh',
-    args: ['11', '12'],
-  },
-  {
-    name: 'sudo',
-    what: 'sudo',
-    files: /^test\/soak\/first-commands-user\./,
-    script: 'unpack-packages.sh',
-    args: ['sudo'],
-  },
-  {
-    name: 'selinux',
-    what: "Debian's SELinux policy",
-    files: /^test\/packaging\/selinux\./,
-    script: 'unpack-packages.sh',
-    args: ['policycoreutils', 'selinux-utils', 'selinux-policy-default', 'setools'],
-  },
-  { name: 'nomad', what: 'Nomad', files: /^test\/soak\/nomad\./, script: 'nomad.sh', args: [] },
-  {
-    name: 'keepalived',
-    what: 'keepalived',
-    files: /^test\/soak\/keepalived\./,
-    script: 'unpack-packages.sh',
-    args: ['keepalived'],
-  },
-  {
-    name: 'openssh',
-    what: 'OpenSSH',
-    files: /^test\/soak\/cluster-guide\./,
-    script: 'unpack-packages.sh',
-    args: ['openssh-client', 'openssh-server'],
-  },
-  {
-    name: 'wireguard',
-    what: 'WireGuard and dnsmasq',
-    files: /^test\/soak\/home-guide\./,
-    script: 'unpack-packages.sh',
-    args: ['wireguard-go', 'wireguard-tools', 'dnsmasq-base'],
-  },
-  {
-    name: 'dnsmasq',
-    what: 'dnsmasq',
-    files:
-      /^test\/(\w+\/(docker-)?dns-rules\b|docker\/(egress-hosts|podman)\.|soak\/(nomad|docker-(proxy-guide|self-hosting))\.)/,
-    script: 'unpack-packages.sh',
-    args: ['dnsmasq-base'],
-  },
-  {
-    name: 'musl',
-    what: 'musl',
-    files: /^test\/((docker\/|soak\/docker-)dns-rules\b|docker\/podman\.|netns\/.+\/program-memory\.)/,
-    script: 'unpack-packages.sh',
-    args: ['musl-dev'],
-  },
-  { name: 'cni-tools', what: 'cnitool', files: /^test\/soak\/cnitool\./, script: 'cni-tools.sh', args: [] },
-  {
-    name: 'kubernetes',
-    what: 'Kubernetes',
-    files: /^test\/((soak\/)?kubernetes|soak\/release)\b/,
-    script: 'kubernetes.sh',
-    args: [],
-    newestFile: 'bin/kubeadm',
-  },
-  {
-    name: 'docker-newest',
-    what: 'the newest containerd',
-    files: /^test\/soak\/kubernetes-kubeadm\./,
-    script: 'newest-engine.sh',
-    args: [],
-  },
-  {
-    name: 'helm',
-    what: 'Helm',
-    files:
-      /^test\/(packaging\/kubernetes|kubernetes\/(rollout|upgrade)|soak\/(release|kubernetes-(kubeadm|adoption|upgrade|runtime)))\./,
-    script: 'conda-program.sh',
-    args: ['kubernetes-helm=4', 'helm'],
-  },
-  {
-    name: 'prometheus',
-    what: 'Prometheus',
-    files: /^test\/(docker\/discovery|soak\/(kubernetes-kubeadm|docker-proxy-guide))\./,
-    script: 'conda-program.sh',
-    args: ['prometheus', 'prometheus'],
-  },
-  {
-    name: 'traefik',
-    what: 'Traefik',
-    files: /^test\/(docker\/(compose-stack|discovery)|soak\/docker-(proxy-guide|self-hosting))\./,
-    script: 'conda-program.sh',
-    args: ['traefik=3', 'traefik'],
-  },
-  {
-    name: 'caddy',
-    what: 'Caddy',
-    files: /^test\/soak\/docker-(proxy-guide|self-hosting)\./,
-    script: 'conda-program.sh',
-    args: ['caddy', 'caddy'],
-  },
-  {
-    name: 'gitea',
-    what: 'Gitea',
-    files: /^test\/docker\/internal-requests\./,
-    script: 'conda-program.sh',
-    args: ['gitea', 'gitea'],
-  },
-  {
-    name: 'compose2',
-    what: 'Compose 2',
-    files:
-      /^test\/(netns\/.+\/compose|docker\/(compose-bridge|compose-hosts|compose-stack|getting-started))\./,
-    script: 'conda-program.sh',
-    args: ['docker-compose=2.26', 'docker-compose'],
-  },
-  {
-    name: 'compose-newest',
-    what: 'the newest Compose',
-    files: /^test\/(netns\/.+\/compose|docker\/(compose-(bridge|hosts|stack)|virtual-ips))\./,
-    script: 'conda-program.sh',
-    args: ['docker-compose', 'docker-compose'],
-  },
-  {
-    name: 'guests',
-    what: "Debian's kernels and QEMU",
-    files: /^test\/soak\/(guest\/|fast-path-old-kernel\.|release\.)/,
-    script: 'guests.sh',
-    args: [],
-  },
-  {
-    name: 'registry',
-    what: 'an image registry and skopeo',
-    files: /^test\/soak\/release\./,
-    script: 'unpack-packages.sh',
-    args: ['docker-registry', 'skopeo'],
-  },
-  {
-    name: 'trivy',
-    what: 'Trivy',
-    files: /^test\/soak\/release\./,
-    script: 'conda-program.sh',
-    args: ['trivy', 'trivy'],
-  },
-  {
-    name: 'actionlint',
-    what: 'actionlint',
-    files: /^test\/packaging\/release\./,
-    script: 'conda-program.sh',
-    args: ['actionlint', 'actionlint'],
-  },
-];
-
 /** The variables that select the programs and the data path of a variant. */
 export type Toolchain = NodeJS.ProcessEnv;
 
@@ -320,8 +116,9 @@ async function provideQuickTools(cache: string): Promise<void> {
 /** A test whose runtime could not be fetched finds no directory for it, and is skipped with that reason. */
 async function provideRuntimes(jobs: readonly Job[], cache: string): Promise<void> {
   if (tryTestbed() !== undefined) return;
-  for (const { name, what, files, script, args, newestFile = '' } of RUNTIMES) {
-    if (!jobs.some(({ file }) => files.test(file))) continue;
+  const needed = new Set(jobs.flatMap(({ file }) => programsOf('.', file)));
+  for (const { name, what, script, args, newestFile = '' } of CACHED_PROGRAMS) {
+    if (!needed.has(name)) continue;
     // An earlier version of the script has unpacked fewer programs.
     if (!existsSync(join(cache, name, newestFile)))
       rmSync(join(cache, name), { recursive: true, force: true });

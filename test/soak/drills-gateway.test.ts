@@ -1,16 +1,13 @@
 /** Drills for what the gateway reports: outbound access, published ports, DNS and isolation. */
 import { existsSync } from 'node:fs';
+import { fileURLToPath } from 'node:url';
 import type { Test } from 'tap';
 import { until } from '../../agent/clients/demo/process.ts';
+import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
 import { isClean, runDrill } from '../drills/drill.ts';
 import type { Fix } from '../drills/drill.ts';
 import { RIGHTS, testbedFor } from '../netns/support/cluster.ts';
-import {
-  FIREWALLD_2,
-  FIREWALL_PROGRAMS,
-  FirewallHost,
-  OTHER_PORT,
-} from '../netns/support/hosts/firewall-hosts.ts';
+import { FIREWALL_PROGRAMS, FirewallHost, OTHER_PORT } from '../netns/support/hosts/firewall-hosts.ts';
 import { attachBlue } from '../netns/support/overlay/gateway-host.ts';
 import { netnsTest, rootTest } from '../netns/support/guard.ts';
 import { tokenIn } from '../netns/support/cluster/tokens.ts';
@@ -176,12 +173,14 @@ netnsTest('firewalld, whose default zone contains the uplink, needs no command',
   );
 });
 
+const FIREWALLD_2 = fileURLToPath(new URL('.cache/firewalld2', PROGRAM_ROOT));
+
 rootTest(
   'firewalld with StrictForwardPorts',
   existsSync(FIREWALLD_2) ? undefined : 'firewalld 2 is not unpacked',
   async (t) => {
     const { at, outside, getsOut, resolves, isPublished } = await sceneFor(t, (each) =>
-      each.enableStrictFirewalld(),
+      each.enableStrictFirewalld(FIREWALLD_2),
     );
     t.notOk(await at.connects(GATEWAY, OTHER_PORT, 'web'));
     const said = (await at.doctor()).map(({ what }) => what).join('\n');

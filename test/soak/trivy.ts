@@ -1,4 +1,4 @@
-/** Lists packages with Trivy, which the test runner has unpacked (test/runner/tools.ts). */
+/** Lists packages with Trivy, which the test runner has unpacked. */
 import { existsSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';

@@ -10,13 +10,12 @@ import { PROGRAM_ROOT } from '../../../../agent/platform/base/program-root.ts';
 import { findProgram } from '../../../programs.ts';
 
 const COMMAND_MS = 180_000;
-const unpacked = (name: string): string =>
-  fileURLToPath(new URL(`.cache/${name}/docker-compose`, PROGRAM_ROOT));
+const unpacked = (path: string): string => fileURLToPath(new URL(path, PROGRAM_ROOT));
 
 /** The program of Debian 12's package. */
 export const COMPOSE_1 = '/usr/bin/docker-compose';
-export const COMPOSE_2 = unpacked('compose2');
-export const NEWEST_COMPOSE = unpacked('compose-newest');
+export const COMPOSE_2 = unpacked('.cache/compose2/docker-compose');
+export const NEWEST_COMPOSE = unpacked('.cache/compose-newest/docker-compose');
 
 export function composeProblem(
   programs: readonly string[] = [COMPOSE_1, COMPOSE_2, NEWEST_COMPOSE],

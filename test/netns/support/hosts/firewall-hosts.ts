@@ -20,8 +20,6 @@ export const RELOAD = { ufw: 'ufw reload', firewalld: 'firewall-cmd --reload' } 
 export const OTHER_PORT = 8099;
 
 const pathOf = (file: string): string => fileURLToPath(new URL(file, PROGRAM_ROOT));
-/** test/runner/firewalld2.sh fills this directory. */
-export const FIREWALLD_2 = pathOf('.cache/firewalld2');
 
 /** A host with its own /run, and its own copy of the configuration of both firewalls. */
 export class FirewallHost extends Terminal {
@@ -54,13 +52,14 @@ export class FirewallHost extends Terminal {
     await (firewall === 'ufw' ? this.type('ufw --force enable') : this.#startFirewalld('firewalld'));
   }
 
-  async enableStrictFirewalld(): Promise<void> {
-    await this.type(`cp '${FIREWALLD_2}/etc/firewalld/firewalld.conf' /etc/firewalld/
+  /** `directory` has firewalld 2, as test/runner/firewalld2.sh unpacks it. */
+  async enableStrictFirewalld(directory: string): Promise<void> {
+    await this.type(`cp '${directory}/etc/firewalld/firewalld.conf' /etc/firewalld/
       sed -i 's/^StrictForwardPorts=.*/StrictForwardPorts=yes/' /etc/firewalld/firewalld.conf
       for path in lib/firewalld lib/python3/dist-packages/firewall bin/firewall-cmd; do
-        mount --bind "${FIREWALLD_2}/usr/$path" /usr/$path
+        mount --bind "${directory}/usr/$path" /usr/$path
       done`);
-    await this.#startFirewalld(`${FIREWALLD_2}/firewalld`);
+    await this.#startFirewalld(`${directory}/firewalld`);
   }
 
   /** By default, the daemon is in no cluster. */
