@@ -17,16 +17,18 @@ export function clusterWarnings(deployment: Deployment): string[] {
   // Two keys of the file may name the same network.
   const warnings = new Set([
     ...networkWarnings(deployment),
-    ...workerWarnings(deployment),
     ...down.map(
       ({ name }) =>
         `host ${name} is down, and no other host takes over its services. Start it, or change their hosts.`,
     ),
-    ...addressWarning(deployment),
-    ...portWarnings(deployment),
-    ...strayWarnings(deployment),
+    ...(deployment.isRolledOut ? [] : [...clusterObstacles(deployment), ...strayWarnings(deployment)]),
   ]);
   return [...warnings];
+}
+
+/** The warnings after which a container is sure not to start. */
+export function clusterObstacles(deployment: Deployment): string[] {
+  return [...workerWarnings(deployment), ...addressWarning(deployment), ...portWarnings(deployment)];
 }
 
 function workerWarnings(deployment: Deployment): string[] {

@@ -42,6 +42,8 @@ export interface Deployment {
   /** The project's networks that the cluster has, by name. */
   readonly existing: ReadonlyMap<string, ClusterNetwork>;
   readonly engine: EngineNetworks;
+  /** `overlayd deploy` starts the services. It creates networks, waits for dependencies, and ends moves. */
+  readonly isRolledOut?: boolean;
 }
 
 export async function askCluster(client: ApiClient): Promise<Cluster> {

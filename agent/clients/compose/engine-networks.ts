@@ -5,14 +5,12 @@
  * that name. The advice avoids "docker compose down", after which containers get new anonymous volumes.
  */
 import { OverlaydError } from '../../platform/base/errors.ts';
-import { reasonOf } from '../../platform/base/reason.ts';
 import { quoted } from '../../platform/base/shell.ts';
 import { COMPOSE_PROJECT } from '../../overlay/endpoints/service-role.ts';
-import { DockerApi, isAbsent } from '../../runtimes/engine-api/api.ts';
+import type { DockerApi } from '../../runtimes/engine-api/api.ts';
 import { composeDefaultName, isLanDriver } from './networks.ts';
 import type { ProjectNetwork } from './networks.ts';
 
-const DEFAULT_HOST = 'unix:///var/run/docker.sock';
 const ANSWER_MS = 5_000;
 const STACK_LABEL = 'com.docker.stack.namespace';
 
@@ -30,31 +28,19 @@ export interface EngineNetworks {
   readonly failure?: string;
 }
 
-/** Asks the Docker that Compose uses. `dockerHost` is the variable DOCKER_HOST. */
-export async function askEngine(
-  dockerHost: string | undefined,
+/** Throws OverlaydError. */
+export async function engineNetworks(
+  docker: DockerApi,
   networks: readonly ProjectNetwork[],
 ): Promise<EngineNetworks> {
   const byName = new Map<string, EngineNetwork>();
-  const [, socket] = /^unix:\/\/(.+)/.exec(dockerHost || DEFAULT_HOST) ?? [];
-  if (socket === undefined) return { byName, failure: 'DOCKER_HOST is not a Unix socket' };
-
   const names = new Set(networks.flatMap(({ name, definition }) => [name, definition.name]));
-  let docker: DockerApi | undefined;
-  try {
-    docker = new DockerApi(socket, ANSWER_MS);
-    for (const { Id, Name, Driver, Labels } of await docker.networks()) {
-      if (!names.has(Name)) continue;
-      const containers = await docker.existing([Id, Name], AbortSignal.timeout(ANSWER_MS));
-      byName.set(Name, { driver: Driver, labels: Labels, isInUse: containers.length > 0 });
-    }
-    return { byName };
-  } catch (error) {
-    if (!(error instanceof OverlaydError)) throw error;
-    return isAbsent(error) ? { byName } : { byName, failure: reasonOf(error) };
-  } finally {
-    docker?.close();
+  for (const { Id, Name, Driver, Labels } of await docker.networks()) {
+    if (!names.has(Name)) continue;
+    const containers = await docker.existing([Id, Name], AbortSignal.timeout(ANSWER_MS));
+    byName.set(Name, { driver: Driver, labels: Labels, isInUse: containers.length > 0 });
   }
+  return { byName };
 }
 
 /** `networks` are those of overlayd that this host's services use. Throws OverlaydError. */
@@ -85,11 +71,11 @@ export function refuseTakenNames(
   throw new OverlaydError(
     'OVL_NETWORK_EXISTS',
     `Docker on this host still has its own network ${described}, so Compose would start the services there, apart from the other hosts`,
-    { hint: `${[...fixes].join(' ')} The override was not written.` },
+    { hint: `${[...fixes].join(' ')} Nothing was changed.` },
   );
 }
 
-function dockerName({ kind, name, definition }: ProjectNetwork): string {
+export function dockerName({ kind, name, definition }: ProjectNetwork): string {
   return kind === 'created' ? definition.name : name;
 }
 

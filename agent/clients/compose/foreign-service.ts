@@ -103,7 +103,7 @@ function isEmpty(value: unknown): boolean {
 }
 
 /** The services of other hosts that build an image which a service of this host runs or is built from. */
-function neededBuilders(
+export function neededBuilders(
   projectName: string,
   local: readonly PlacedService[],
   foreign: readonly PlacedService[],

@@ -12,7 +12,7 @@ import { quoted } from '../../platform/base/shell.ts';
 import { clusterWarnings } from './cluster-warnings.ts';
 import { askCluster, askNetworks } from './cluster.ts';
 import type { Deployment } from './cluster.ts';
-import { askEngine } from './engine-networks.ts';
+import { askLocalEngine } from './engine/local-engine.ts';
 import { STANDARD_INPUT, checkListed, findFiles, listAdvice, reading } from './files.ts';
 import type { ProjectFiles } from './files.ts';
 import { copiesValues } from './local-service.ts';
@@ -24,6 +24,7 @@ import { readPlacedProject } from './sources/placed-project.ts';
 import type { ComposeProgram } from './program.ts';
 import { projectWarnings } from './project-warnings.ts';
 import { containersPerHost, isSameProject } from './project.ts';
+import { hasVirtualIp, whyNotReplaceable } from './replaceable.ts';
 import { refuseDoubledData } from './stored-data.ts';
 
 export interface ComposeRequest {
@@ -77,11 +78,16 @@ export async function generateOverride(
 
   const networks = projectNetworks(project, request.network, cluster.networkNames);
   const existing = await askNetworks(client, cluster, networks);
-  const engine = await askEngine(dockerHost, networks);
+  const { containers, ...engine } = await askLocalEngine(dockerHost, project.name, networks);
   const deployment = { projectName: project.name, services, networks, cluster, existing, engine };
   checkNetworks(deployment);
 
-  const context = { host, project, networks, existing };
+  const virtualIps = new Set(
+    services
+      .filter((each) => hasVirtualIp(each, containers) ?? whyNotReplaceable(each, deployment) === undefined)
+      .map(({ name }) => name),
+  );
+  const context = { host, project, networks, existing, virtualIps };
   const text = overrideText({ ...context, services, projectName, command: ownCommand(request) });
   const merged = await compose.config({ ...reading(files, projectName, [STANDARD_INPUT]), input: text });
   const isPrivate = services.some((service) => copiesValues(service, context));

@@ -13,6 +13,8 @@ import { isStackFile, missingAlias } from './swarm/stack-file.ts';
 export interface LocalContext extends Pick<Deployment, 'networks' | 'existing'> {
   readonly project: Project;
   readonly host: string;
+  /** The services that keep a virtual IP although they have one host. See replaceable.ts. */
+  readonly virtualIps?: ReadonlySet<string>;
 }
 
 /** Undefined if the service needs nothing. Any setting makes Compose recreate its containers. */
@@ -21,7 +23,7 @@ export function localSettings(service: PlacedService, context: LocalContext): ob
   const { project } = context;
   const predefined = predefinedNetwork(definition, context.networks);
   const settings = {
-    ...labelSettings(service, project, predefined === undefined),
+    ...labelSettings(service, context, predefined === undefined),
     ...templateSettings(service, context),
     ...restartSettings(definition, project),
     ...(predefined === undefined
@@ -38,13 +40,15 @@ export function copiesValues(service: PlacedService, { project, host }: LocalCon
 }
 
 /** The labels that the user has given the container stay. */
-function labelSettings(service: PlacedService, project: Project, mayBeAttached: boolean): object {
+function labelSettings(service: PlacedService, context: LocalContext, mayBeAttached: boolean): object {
+  const { project, virtualIps } = context;
   const { name, definition, hosts, isGlobal } = service;
   const labels = new Map<string, string>();
   if (mayBeAttached && definition.networks.size > 0) {
     const hasReplicas = hosts.length > 1 || isGlobal;
     const isValidName = labelledService({ [SERVICE_LABEL]: name }) !== undefined;
     if (hasReplicas && isValidName) labels.set(SERVICE_LABEL, name);
+    if (!hasReplicas && virtualIps?.has(name)) labels.set(ENDPOINT_LABEL, 'vip');
     if (definition.deploy.endpoint_mode?.toLowerCase() === 'dnsrr') labels.set(ENDPOINT_LABEL, 'dnsrr');
   }
   for (const [key, value] of deployLabels(project, definition)) labels.set(key, literal(value));

@@ -23,7 +23,7 @@ import { composeDefaultName, isLanDriver, isPredefined, mentions, usersOf } from
 import type { ProjectNetwork } from './networks.ts';
 import { quotedNames } from './service-groups.ts';
 
-const NOT_WRITTEN = 'The override was not written.';
+const UNCHANGED = 'Nothing was changed.';
 
 /** Throws OverlaydError. */
 export function checkNetworks(deployment: Deployment): void {
@@ -35,13 +35,16 @@ export function checkNetworks(deployment: Deployment): void {
 
 export function networkWarnings(deployment: Deployment): string[] {
   const networks = overlaydNetworks(deployment);
+  const isManual = deployment.isRolledOut !== true;
   return [
-    ...deployment.networks.flatMap((network) => creationWarning(network, deployment)),
+    ...(isManual ? deployment.networks.flatMap((network) => creationWarning(network, deployment)) : []),
     ...networks.flatMap((network) => [
       ...differenceWarnings(network, deployment),
       ...renamingWarning(network, deployment),
     ]),
-    ...formerNetworkWarnings(deployment.projectName, usedHere(networks, deployment), deployment.engine),
+    ...(isManual
+      ? formerNetworkWarnings(deployment.projectName, usedHere(networks, deployment), deployment.engine)
+      : []),
   ];
 }
 
@@ -73,7 +76,7 @@ function refuseLostSettings(networks: readonly ProjectNetwork[], deployment: Dep
     'OVL_COMPOSE_NETWORK',
     `these settings would be lost on overlayd:${lines.join('')}`,
     {
-      hint: `Correct the file, or remove a key in a second Compose file with "KEY: !reset null". ${NOT_WRITTEN}`,
+      hint: `Correct the file, or remove a key in a second Compose file with "KEY: !reset null". ${UNCHANGED}`,
     },
   );
 }
@@ -111,7 +114,7 @@ function refuseUnrestricted(deployment: Deployment): void {
   );
   const fixes = lacking.map(({ found, list }) => correction(found, list, isWorker(deployment.cluster)));
   throw new OverlaydError('OVL_NETWORK_DIFFERS', messages.map(printable).join('\n'), {
-    hint: printable([...fixes, NOT_WRITTEN].join(' ')),
+    hint: printable([...fixes, UNCHANGED].join(' ')),
   });
 }
 
@@ -119,6 +122,12 @@ const clauses = (list: readonly Difference[]): string => list.map(({ text }) => 
 
 /** The command that creates a network which the cluster lacks. Undefined if none is needed or possible. */
 export function creationOf(network: ProjectNetwork, deployment: Deployment): string | undefined {
+  const spec = missingSpec(network, deployment);
+  return spec && printable(createCommand(spec));
+}
+
+/** Like `creationOf`, but returns the network's settings. */
+export function missingSpec(network: ProjectNetwork, deployment: Deployment): NetworkSpec | undefined {
   const { name, kind, definition } = network;
   const { existing, engine, cluster } = deployment;
   if (kind === 'local' || kind === 'created' || existing.has(name) || !NAME_PATTERN.test(name))
@@ -126,7 +135,7 @@ export function creationOf(network: ProjectNetwork, deployment: Deployment): str
 
   const isOnLan = isLanDriver(definition.driver) || isLanDriver(engine.byName.get(name)?.driver);
   if ((kind === 'external' && isOnLan) || isPredefined(network)) return undefined;
-  return printable(createCommand(withSubnets(settingsOf(network), cluster)));
+  return withSubnets(settingsOf(network), cluster);
 }
 
 /**
@@ -169,7 +178,7 @@ function differenceWarnings(network: ProjectNetwork, deployment: Deployment): st
     ...(list.length === 0
       ? []
       : [`network "${found.name}" differs from the Compose file: ${clauses(list)}. ${fix}`]),
-    ...dockerWarning(found),
+    ...(deployment.isRolledOut ? [] : dockerWarning(found)),
   ];
 }
 

@@ -6,7 +6,7 @@ import { referenceWarnings } from './host-ties/references.ts';
 import { sharedFileWarnings } from './host-ties/shared-files.ts';
 import { localNetworkWarnings } from './local-networks.ts';
 import type { Project } from './project.ts';
-import { swarmWarnings } from './swarm/warnings.ts';
+import { refusalWarning, swarmWarnings } from './swarm/warnings.ts';
 
 /** Each cause gets one warning. `adminSocket` is the socket of this host's daemon. */
 export function projectWarnings(project: Project, deployment: Deployment, adminSocket: string): string[] {
@@ -16,7 +16,12 @@ export function projectWarnings(project: Project, deployment: Deployment, adminS
     ...apiWarnings(deployment, adminSocket),
     ...hostPortWarnings(deployment),
     ...localNetworkWarnings(networks, services),
-    ...referenceWarnings(services, networks),
+    ...referenceWarnings(services, networks, deployment.isRolledOut ? ['link'] : undefined),
     ...swarmWarnings(project, deployment),
   ];
+}
+
+/** The warnings after which Compose is sure to fail. */
+export function projectObstacles(project: Project, { services, networks }: Deployment): string[] {
+  return [...referenceWarnings(services, networks, ['container']), ...refusalWarning(project, services)];
 }

@@ -28,7 +28,13 @@ const serviceSchema = z.looseObject({
   command: z.array(scalar).nullish(),
   configs: fileReferences,
   container_name: z.string().optional(),
-  depends_on: mapOf(z.object({ condition: z.string().optional(), required: z.boolean().optional() })),
+  depends_on: mapOf(
+    z.object({
+      condition: z.string().optional(),
+      required: z.boolean().optional(),
+      restart: z.boolean().optional(),
+    }),
+  ),
   deploy: z
     .looseObject({
       mode: z.string().optional(),
@@ -37,6 +43,14 @@ const serviceSchema = z.looseObject({
       labels: mapOf(scalar).optional(),
       placement: z.looseObject({ constraints: texts, max_replicas_per_node: z.int().optional() }).optional(),
       resources: z.object({ reservations: z.looseObject({}).optional() }).optional(),
+      update_config: z
+        .looseObject({
+          order: z.string().optional(),
+          parallelism: z.int().optional(),
+          delay: z.string().optional(),
+          monitor: z.string().optional(),
+        })
+        .optional(),
       restart_policy: z
         .looseObject({ condition: z.string().optional(), max_attempts: z.int().optional() })
         .optional(),
@@ -44,7 +58,7 @@ const serviceSchema = z.looseObject({
     .default({}),
   environment: mapOf(scalar.nullable()),
   extra_hosts: texts,
-  healthcheck: z.object({ disable: z.boolean().optional() }).optional(),
+  healthcheck: z.object({ disable: z.boolean().optional(), test: z.array(scalar).optional() }).optional(),
   hostname: z.string().optional(),
   image: z.string().optional(),
   ipc: z.string().optional(),
@@ -64,7 +78,19 @@ const serviceSchema = z.looseObject({
       }),
     )
     .default([]),
+  pre_stop: z
+    .array(
+      z.object({
+        command: z.array(scalar),
+        user: scalar.optional(),
+        privileged: z.boolean().optional(),
+        working_dir: z.string().optional(),
+        environment: mapOf(scalar.nullable()),
+      }),
+    )
+    .optional(),
   profiles: texts,
+  pull_policy: z.string().optional(),
   restart: z.string().optional(),
   scale: z.int().optional(),
   secrets: fileReferences,

@@ -49,6 +49,22 @@ export async function refuseDoubledData(
   return unknown.length === 0 ? [] : [unknownWarning(engine, unknown)];
 }
 
+/** What shows that a service stores data. `declared` are the volumes of its image, as far as known. */
+export function storedData(
+  definition: ComposeService,
+  services: readonly PlacedService[],
+  declared: readonly string[] = [],
+): string | undefined {
+  return reasonInFiles(definition, services) ?? declaredVolume(definition, declared);
+}
+
+/** Whether a writable mount of this type and source can hold data. */
+export function isDataMount(type: string, source = ''): boolean {
+  if (type !== 'bind') return ['volume', 'cluster'].includes(type);
+  const path = normalised(source);
+  return !isSystemPath(path) && !TRANSIENT_PATH.test(path);
+}
+
 function reasonInFiles(definition: ComposeService, services: readonly PlacedService[]): string | undefined {
   const { image = '', volumes_from: lenders } = definition;
   const lends = (entry: string): boolean => {
@@ -69,15 +85,9 @@ function reasonInFiles(definition: ComposeService, services: readonly PlacedServ
 
 function writableMount({ volumes }: ComposeService): string | undefined {
   const mount = volumes.find(
-    ({ type, source = '', read_only: isReadOnly }) =>
-      isReadOnly !== true &&
-      (type === 'bind' ? mayHoldData(normalised(source)) : ['volume', 'cluster'].includes(type)),
+    ({ type, source, read_only }) => read_only !== true && isDataMount(type, source),
   );
   return mount && `a writable ${mount.type === 'bind' ? 'bind mount' : 'volume'} at ${mount.target}`;
-}
-
-function mayHoldData(path: string): boolean {
-  return !isSystemPath(path) && !TRANSIENT_PATH.test(path);
 }
 
 /** Docker creates no volume for a path of the image that the service mounts otherwise. */

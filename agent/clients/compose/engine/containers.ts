@@ -34,6 +34,7 @@ export interface ProjectContainer {
   /** `docker compose run` has created it. */
   readonly isOneOff: boolean;
   readonly image: string;
+  readonly imageId: string;
   readonly labels: Readonly<Record<string, string>>;
   /** `created`, `running`, `paused`, `restarting`, `removing`, `exited` or `dead`. */
   readonly status: string;
@@ -53,6 +54,7 @@ const time = z.string().transform((text) => Date.parse(text));
 const inspectedSchema = z.object({
   Id: z.string(),
   Name: z.string(),
+  Image: z.string(),
   Created: time,
   RestartCount: z.int(),
   Config: z.object({ Image: z.string(), Labels: z.record(z.string(), z.string()) }),
@@ -102,6 +104,7 @@ export async function inspectContainer(docker: DockerApi, id: string): Promise<P
     number: Number(labels[NUMBER] ?? 0),
     isOneOff: isOneOff(labels),
     image,
+    imageId: found.Image,
     labels,
     status: found.State.Status,
     exitCode: found.State.ExitCode,

@@ -9,6 +9,8 @@ import { hostsOf, servicesThat } from '../service-groups.ts';
 /** The fix concerns the target, so a few of the services that name it are enough. */
 const NAMES_SHOWN = 3;
 
+type Kind = 'container' | 'link' | 'condition';
+
 interface Reference {
   /** The words between "has" and the target's name. */
   readonly setting: string;
@@ -20,10 +22,12 @@ interface Reference {
 export function referenceWarnings(
   services: readonly PlacedService[],
   networks: readonly ProjectNetwork[],
+  kinds: readonly Kind[] = ['container', 'link', 'condition'],
 ): string[] {
   const byName = new Map(services.map((service) => [service.name, service]));
   const broken = services.flatMap((service) =>
-    referencesOf(service, byName, networks)
+    kinds
+      .flatMap((kind) => referencesOf(service, byName, networks)[kind])
       .filter(({ target }) => service.hosts.some((host) => !target.hosts.includes(host)))
       .map((reference) => ({ service, ...reference })),
   );
@@ -41,7 +45,7 @@ function referencesOf(
   { definition }: PlacedService,
   byName: ReadonlyMap<string, PlacedService>,
   networks: readonly ProjectNetwork[],
-): Reference[] {
+): Record<Kind, Reference[]> {
   const reference = (
     setting: string,
     name: string,
@@ -79,7 +83,7 @@ function referencesOf(
       return `Compose does not wait there, so ${fix}.`;
     });
   });
-  return [...containers, ...links, ...conditions];
+  return { container: containers, link: links, condition: conditions };
 }
 
 /** An external network may belong to one host, so any other network comes first. */

@@ -13,9 +13,11 @@ import { refusedSettings, swarmProviderSettings } from './swarm-only.ts';
 import { hasSwarmField, templatedValues } from './templates.ts';
 
 export const STACK_KEY = 'x-swarm-stack';
-const SWARM_KEYS = ['labels', 'update_config', 'rollback_config', 'placement'];
+const SWARM_KEYS = ['labels', 'rollback_config', 'placement'];
+/** Ordinary projects have these keys of `update_config` for `overlayd deploy`. */
+const UPDATE_KEYS = ['order', 'monitor'];
 /** Ordinary projects have these keys of `deploy` too, or an overlay network, but rarely both. */
-const SHARED_KEYS = ['mode', 'replicas', 'restart_policy', 'endpoint_mode'];
+const SHARED_KEYS = ['mode', 'replicas', 'restart_policy', 'endpoint_mode', 'update_config'];
 
 const decisions = new WeakMap<Project, boolean>();
 
@@ -88,6 +90,9 @@ function hasLastingSign(project: Project): boolean {
 
   return [...project.services].some(
     ([name, service]) =>
-      keys.some((key) => isSet(service.deploy[key])) || isSwarmJob(service) || isCalledAsInSwarm(name),
+      keys.some((key) => isSet(service.deploy[key])) ||
+      Object.keys(service.deploy.update_config ?? {}).some((key) => !UPDATE_KEYS.includes(key)) ||
+      isSwarmJob(service) ||
+      isCalledAsInSwarm(name),
   );
 }

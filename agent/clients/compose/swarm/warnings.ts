@@ -29,7 +29,7 @@ const USERS_SHOWN = 3;
 export function swarmWarnings(project: Project, deployment: Deployment): string[] {
   const { services } = deployment;
   const ofAnyProject = [
-    ...refusalWarning(project, services),
+    ...(deployment.isRolledOut ? [] : refusalWarning(project, services)),
     ...replicaWarnings(services),
     ...templateWarning(project, services),
   ];
@@ -40,17 +40,17 @@ export function swarmWarnings(project: Project, deployment: Deployment): string[
     ...labelWarning(project, services),
     ...restartWarning(services),
     ...ingressWarning(deployment),
-    ...ignoredWarning(project, services),
+    ...ignoredWarning(project, deployment),
     ...accessWarning(services),
   ];
 }
 
-function refusalWarning(project: Project, services: readonly PlacedService[]): string[] {
+export function refusalWarning(project: Project, services: readonly PlacedService[]): string[] {
   const refused = new Set(services.flatMap(({ definition }) => refusedSettings(project, definition)));
   if (refused.size === 0) return [];
   const users = services.filter(({ definition }) => refusedSettings(project, definition).length > 0);
   return [
-    `Compose cannot start ${quotedNames(users)}, because only Swarm supports ${listed([...refused], Infinity)}. Remove these settings, and give each secret and config a "file" with its final content on the service's hosts.`,
+    `Compose cannot start ${quotedNames(users)}, because only Swarm supports ${listed([...refused], Infinity)}. Remove these settings, and give each secret and config a "file" with its final content.`,
   ];
 }
 
@@ -156,11 +156,11 @@ function ingressWarning(deployment: Deployment): string[] {
   ];
 }
 
-function ignoredWarning(project: Project, services: readonly PlacedService[]): string[] {
+function ignoredWarning(project: Project, { services, isRolledOut }: Deployment): string[] {
   const ignored = groupedBy(services, (service) => ignoredSettings(project, service));
+  if (isRolledOut) ignored.delete('update_config');
   if (ignored.size === 0) return [];
-  const isUpdated = ignored.has('update_config') || ignored.has('rollback_config');
-  const update = isUpdated ? ' To update a service without an outage, update one host at a time.' : '';
+  const update = ignored.has('update_config') ? ' "overlayd deploy" obeys update_config.' : '';
   return [`these features need Swarm, and have no effect now: ${withUsers(ignored)}.${update}`];
 }
 

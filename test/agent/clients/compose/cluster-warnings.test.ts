@@ -36,7 +36,7 @@ void tap.test('networks', async (t) => {
 void tap.test('only the hosts of the project matter', async (t) => {
   const b = { isDown: true, allowedNetworks: ['other'] };
   t.equal(warningsOf(DB, { b }), '');
-  t.match(warningsOf({ db: on('b') }, { b }), /the worker b may not use network "shop".*\nhost b is down/);
+  t.match(warningsOf({ db: on('b') }, { b }), /host b is down.*\nthe worker b may not use network "shop"/);
   t.equal(warningsOf({ db: on('b') }, { b: { allowedNetworks: ['*'] } }), '');
 });
 

@@ -10,7 +10,7 @@ const isStack = (web: object, top: object = {}, db: object = {}): boolean =>
 void tap.test('a setting that makes no sense without Swarm marks a stack file', async (t) => {
   const settings = [
     { deploy: { labels: { a: 'b' } } },
-    { deploy: { update_config: { order: 'start-first' } } },
+    { deploy: { update_config: { parallelism: 2 } } },
     { deploy: { placement: { constraints: ['node.hostname == a'] } } },
     { deploy: { mode: 'replicated-job' } },
     { command: ['--providers.swarm'] },
@@ -28,6 +28,7 @@ void tap.test('a setting that makes no sense without Swarm marks a stack file', 
 void tap.test('the settings of ordinary projects do not', async (t) => {
   const settings = [
     { deploy: { mode: 'global' } },
+    { deploy: { update_config: { order: 'start-first', monitor: '9s' } } },
     { deploy: { replicas: 2, restart_policy: { delay: '5s' }, resources: { limits: { memory: '1' } } } },
     { ports: [{ target: 80, mode: 'host' }] },
     { environment: { DB_NAME: 'shop_db', URL: 'postgres://shop_db:1234@db/shop_db' } },

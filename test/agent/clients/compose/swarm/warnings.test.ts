@@ -103,7 +103,7 @@ void tap.test('one warning lists the features without effect, also unknown ones'
   ];
   t.equal(
     warningsOf({ web, api }, { top: { secrets: { key: { file: '/key' } } } }),
-    `these features need Swarm, and have no effect now: ${features.join(', ')}. To update a service without an outage, update one host at a time.`,
+    `these features need Swarm, and have no effect now: ${features.join(', ')}. "overlayd deploy" obeys update_config.`,
   );
 });
 
