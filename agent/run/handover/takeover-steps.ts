@@ -6,7 +6,7 @@ import { SETTLE_MS } from '../first-sync.ts';
 
 /** A host that does not respond must not keep the old tables in use. */
 const HOSTS_WAIT_MS = 8_000;
-const SESSIONS_WAIT_MS = 5_000;
+export const SESSIONS_WAIT_MS = 5_000;
 /** Each further restart begins the wait again, but all steps must fit into the previous run's lease. */
 const ALL_HOSTS_WAIT_MS = 18_000;
 

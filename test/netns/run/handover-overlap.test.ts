@@ -5,6 +5,7 @@
 import tap from 'tap';
 import type { Test } from 'tap';
 import { sleep, until } from '../../../agent/clients/demo/process.ts';
+import { SESSIONS_WAIT_MS } from '../../../agent/run/handover/takeover-steps.ts';
 import { TYPE } from '../../../proto/tunnel/messages.ts';
 import { IS_SOAK, soakOk } from '../../soak.ts';
 import { testbedFor } from '../support/cluster.ts';
@@ -61,16 +62,20 @@ unitTest('encrypted traffic continues when two restarts overlap', async (t) => {
     // Only the missing session with the third host keeps the first one from taking over.
     await a.beginRestart();
     const untilInitiation = await watchHandshakes(slow, 'initiation', 'drop');
-    const untilResponse = await watchHandshakes(slow, 'response', 'accept');
+    const untilResponse = await watchHandshakes(b, 'response', 'accept');
     a.release();
-    await untilInitiation();
-
+    await a.untilLogged(LOGGED.standby);
     const next = (await a.daemonPids()).at(-1)!;
+    await Promise.all([untilInitiation(), untilResponse()]);
+
+    // The wait for that session runs out during the pause, so the takeover is due when the daemon continues.
     await a.must('kill', '-s', 'STOP', next);
-    await b.beginRestart();
+    await Promise.all([b.beginRestart(), sleep(SESSIONS_WAIT_MS)]);
     await nft(slow.host.namespace, 'delete table ip initiation');
     await a.must('kill', '-s', 'CONT', next);
-    await untilResponse();
+    // Do not wait for a handshake here. After a pause, its repetition can come later than the wait for the
+    // second host ends.
+    await a.untilLogged('peer dead');
 
     sub.strictSame(await connections.stalled(), [], 'the two old daemons forward');
     sub.notMatch(a.log(), LOGGED.takenOver, 'the first host waits for the second');
