@@ -35,7 +35,9 @@ const GROUPS: Readonly<Record<string, Readonly<Record<string, Loader>>>> = {
       const { claimCommand, publishCommand, unpublishCommand } = await import('./overlay/ports/cli.ts');
       const { servicesCommand } = await import('./inspect/listings/cli/services.ts');
       const { joinServiceCommand, leaveServiceCommand } = await import('./runtimes/manual/cli.ts');
+      const { drainCommand } = await import('./commands/draining/cli.ts');
       const more = [
+        drainCommand(context),
         publishCommand(context),
         unpublishCommand(context),
         claimCommand(context),

@@ -87,8 +87,14 @@ function sharedName(name: string, sharing: readonly Winner[]): SharedName {
  * host for a while.
  */
 export function isService(name: string, sharing: readonly Winner[]): boolean {
-  return (
-    sharing.filter(({ held }) => !held).length > 1 ||
-    sharing.some(({ role, aliases }) => role?.isLabelled === true && aliases?.[0] === name)
-  );
+  return sharing.filter(({ held }) => !held).length > 1 || sharing.some((each) => declares(each, name));
+}
+
+/** Whether a label of the endpoint makes the name a service. */
+function declares({ role, aliases = [] }: Winner, name: string): boolean {
+  if (role?.isLabelled === true && aliases[0] === name) return true;
+  if (role?.wantsVip !== true) return false;
+
+  const shortIdAt = aliases.findIndex((alias) => SHORT_ID.test(alias));
+  return (shortIdAt < 0 ? aliases : aliases.slice(0, shortIdAt)).includes(name);
 }

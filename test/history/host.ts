@@ -176,6 +176,7 @@ export class Host {
     const { ruleCommands } = program.openCommands({
       ...layers,
       listings: { services: async () => ({ rows: [], missing: [] }) },
+      discovery: { stateOf: () => 'unread' },
       flows: {
         evidenceOf: async () => ({ flows: [], containers: [], lost: 0, missing: [] }),
         containers: async () => [],

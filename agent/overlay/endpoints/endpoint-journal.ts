@@ -95,6 +95,7 @@ const rowSchema = z.object({
   publishedFamily: z.union([z.literal(4), z.literal(6)]).optional(),
   isMeshOnly: z.boolean().optional(),
   workload: workloadSchema.optional(),
+  isDrained: z.boolean().optional(),
   /** Labels may contain secrets, so only their digest is stored. */
   description: z.object({ digest: digestSchema }).optional().catch(undefined),
   policy: policySchema.optional(),
@@ -195,6 +196,7 @@ function rowOf(endpoint: Endpoint): Row {
     publishedFamily,
     isMeshOnly,
     workload: storedWorkload(endpoint),
+    isDrained: endpoint.isDrained,
     description: endpoint.description && { digest: endpoint.description.digest },
     policy: endpoint.policy,
     sinceMs,

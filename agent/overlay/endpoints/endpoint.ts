@@ -6,6 +6,7 @@
  */
 import { ipToBytes } from '../../../proto/address.ts';
 import type { EndpointPolicy } from '../../../proto/policy/declared.ts';
+import { NO_ROLE } from '../../../proto/state/values/endpoint.ts';
 import type { ServiceRole } from '../../../proto/state/values/endpoint.ts';
 import type { Unwatch } from '../../platform/base/signal.ts';
 import { ipFamily } from '../../platform/config/address.ts';
@@ -110,6 +111,8 @@ export interface Endpoint {
   readonly isMeshOnly?: boolean | undefined;
   /** Absent until the runtime has reported what runs behind the endpoint. */
   readonly workload?: Workload | undefined;
+  /** A command has drained the endpoint, so it is announced as `draining` whatever its health. */
+  readonly isDrained?: boolean | undefined;
   /** Absent until the runtime has reported the container's labels. */
   readonly description?: Description | undefined;
   /** The container's policy names and rules. `policyOf` gives the default. */
@@ -239,6 +242,7 @@ export type EndpointUpdate = Partial<
     | 'floating'
     | 'policy'
     | 'hasLostRecord'
+    | 'isDrained'
   >
 >;
 
@@ -272,6 +276,12 @@ export function tapOf({ link }: Pick<Endpoint, 'link'>): string | undefined {
 export function containerInterfaceOf(endpoint: Pick<Endpoint, 'link' | 'hasVeth'>): string | undefined {
   const tap = tapOf(endpoint);
   return tap !== undefined && endpoint.hasVeth === true ? containerEndName(tap) : tap;
+}
+
+/** The role that other hosts learn. */
+export function announcedRole({ workload, isDrained }: Endpoint): Workload['role'] {
+  if (workload === undefined || isDrained !== true) return workload?.role;
+  return { ...NO_ROLE, ...workload.role, health: 'draining' };
 }
 
 /** The endpoint's name in messages. */

@@ -20,6 +20,7 @@ import type { RemoteInterfaces } from '../../platform/io/netlink/remote-interfac
 import type { Networks } from '../networks/interface.ts';
 import { refuseSharedTap } from '../networks/options.ts';
 import { findInterface, isInterfaceLost } from './container-end.ts';
+import { DrainMarks } from './drain-marks.ts';
 import { nameOf, tapOf } from './endpoint.ts';
 import type { Endpoint, EndpointChange, EndpointSource, EndpointUpdate } from './endpoint.ts';
 import type { EndpointJournal } from './endpoint-journal.ts';
@@ -53,6 +54,8 @@ export interface EndpointsOptions {
   readonly rulesKnown?: (network: string) => Promise<void>;
   /** By default, losses are not stored. */
   readonly losses?: Losses;
+  /** By default, the marks of containers without an endpoint are not stored. */
+  readonly drainMarks?: DrainMarks;
   readonly tapRecovery?: Pick<TapRecovery, 'recover'>;
   /**
    * Whether a new endpoint with its own TAP gets a veth pair, which the fast path needs. The default is
@@ -66,6 +69,7 @@ export interface EndpointsOptions {
 
 export class Endpoints implements EndpointSource {
   readonly losses: Losses;
+  readonly drainMarks: DrainMarks;
   readonly #options: EndpointsOptions;
   readonly #endpoints = new Map<string, Endpoint>();
   readonly #changed = new AwaitedSignal<EndpointChange>();
@@ -78,6 +82,7 @@ export class Endpoints implements EndpointSource {
   constructor(options: EndpointsOptions) {
     this.#options = options;
     this.losses = options.losses ?? new Losses(options.log);
+    this.drainMarks = options.drainMarks ?? new DrainMarks();
     for (const endpoint of options.journal.restored) {
       // A release stored the name of a macvlan container's network, and not its ID.
       const found = endpoint.link === 'shared' ? options.networks.find(endpoint.network) : undefined;
@@ -267,6 +272,7 @@ export class Endpoints implements EndpointSource {
       journal.put(endpoint);
       links.open(endpoint);
       this.#endpoints.set(endpoint.id, endpoint);
+      this.drainMarks.handleStored(endpoint);
       await this.#changed.emit({ before, after: endpoint });
       return endpoint;
     } catch (error) {
@@ -301,13 +307,21 @@ export class Endpoints implements EndpointSource {
     const { networks, wantsVeth, now = wallMs } = this.#options;
     const network = networks.find(wanted.network)?.id ?? wanted.network;
     const hasVeth = wanted.link !== 'shared' && canHaveVeth(wanted.link.tap) && wantsVeth?.() === true;
-    return { ...wanted, network, ...(hasVeth && { hasVeth }), sinceMs: now() };
+    return this.#marked({ ...wanted, network, ...(hasVeth && { hasVeth }), sinceMs: now() });
+  }
+
+  /** An endpoint of a drained container is marked before its workload is announced. */
+  #marked(endpoint: Endpoint): Endpoint {
+    return this.drainMarks.covers(endpoint, this.#endpoints.values())
+      ? { ...endpoint, isDrained: true }
+      : endpoint;
   }
 
   async #change(id: string, change: Partial<Endpoint>): Promise<void> {
     const before = this.get(id);
     if (before === undefined) return;
-    const after = { ...before, ...change };
+    const changed = { ...before, ...change };
+    const after = change.workload === undefined ? changed : this.#marked(changed);
     this.#store(before, after);
     try {
       this.#options.links.update(after);
@@ -335,6 +349,7 @@ export class Endpoints implements EndpointSource {
   #store(before: Endpoint, after: Endpoint): void {
     this.#options.journal.put(after, before);
     this.#endpoints.set(after.id, after);
+    this.drainMarks.handleStored(after);
   }
 
   async #delete(id: string): Promise<void> {

@@ -40,7 +40,7 @@ export interface ClaimedAddress {
 
 export interface EndpointsFeatureOptions extends Pick<
   EndpointsOptions,
-  'journal' | 'losses' | 'egress' | 'rulesKnown' | 'tapRecovery' | 'wantsVeth' | 'log'
+  'journal' | 'losses' | 'drainMarks' | 'egress' | 'rulesKnown' | 'tapRecovery' | 'wantsVeth' | 'log'
 > {
   readonly self: string;
   readonly runtimes: readonly Runtime[];

@@ -20,7 +20,7 @@ import { namespaceExists } from '../../platform/io/netns.ts';
 import type { JoinedNetwork } from '../networks/local/joined.ts';
 import type { NetworkUser } from '../networks/local/local-networks.ts';
 import type { OpenNetworks } from '../networks/open-networks.ts';
-import { nameOf, tapOf } from './endpoint.ts';
+import { announcedRole, nameOf, tapOf } from './endpoint.ts';
 import type { Endpoint } from './endpoint.ts';
 import { publishedRanges } from './published-ranges.ts';
 
@@ -176,6 +176,7 @@ export class Links {
       if (before.workload !== undefined) this.#withdraw(link, true);
     } else if (
       endpoint.workload !== before.workload ||
+      endpoint.isDrained !== before.isDrained ||
       endpoint.published !== before.published ||
       link.digest !== this.#digestOf(link)
     )
@@ -374,7 +375,8 @@ export class Links {
     // Ports are announced together with the workload, so that other hosts do not send to a container before
     // it starts.
     const ports = workload === undefined ? [] : publishedRanges(published);
-    const { name = '', aliases = [], role } = workload ?? {};
+    const { name = '', aliases = [] } = workload ?? {};
+    const role = announcedRole(link.endpoint);
     reconciler.announce(vni, link.mac, {
       ips,
       name,

@@ -39,6 +39,11 @@ export function joinedService(labels: Labels, aliases: readonly string[]): strin
   return isOneOff(labels) && !hasAlias ? undefined : name;
 }
 
+/** Whether the container's aliases get virtual IPs even if no other container has them. */
+export function wantsVip(labels: Labels): boolean {
+  return labels[ENDPOINT_LABEL] === 'vip';
+}
+
 export interface ContainerState {
   /** Docker's health status; empty without a health check. */
   health: string;
@@ -65,6 +70,7 @@ export function roleOf(
     isRoundRobin: labels[ENDPOINT_LABEL] === 'dnsrr',
     isLabelled: joinedService(labels, aliases) !== undefined,
     ...preferenceOf(labels[PREFER_LABEL]),
+    ...(wantsVip(labels) && { wantsVip: true }),
   };
 }
 

@@ -21,6 +21,7 @@ export const roleSchema = z.object({
   isRoundRobin: z.boolean(),
   isLabelled: z.boolean(),
   prefersSameHost: z.literal(true).exactOptional(),
+  wantsVip: z.literal(true).exactOptional(),
 });
 
 export const textsSchema = z.array(z.string()).readonly();

@@ -33,11 +33,11 @@ export class Namespaces {
   }
 
   /** Runs `use` with a netlink socket in the namespace at `path`. Rejects with OverlaydError. */
-  async withSocket<T>(path: string, purpose: Purpose, use: (netlink: number) => T): Promise<T> {
+  async withSocket<T>(path: string, purpose: Purpose, use: (netlink: number) => T | Promise<T>): Promise<T> {
     checkFile(path);
     const netlink = await this.#netlinkIn(path, purpose);
     try {
-      return use(netlink);
+      return await use(netlink);
     } finally {
       close(netlink);
     }

@@ -30,7 +30,8 @@ export function openAttachmentsRuntime(journal: EndpointJournal): AttachmentsRun
   const records = new AttachmentRecords(journal.journal);
   journal.amend(RUNTIME, (endpoint) => {
     // After a reboot, a path such as /proc/PID/ns/net can lead to an unrelated namespace.
-    if (records.isOfOtherBoot) return { ...endpoint, netns: undefined, workload: undefined };
+    if (records.isOfOtherBoot)
+      return { ...endpoint, netns: undefined, workload: undefined, isDrained: undefined };
     // The record decides, because it is the commit point.
     const record = records.get(endpoint.id);
     const policy = journal.journal.isDamaged ? withoutCompiledRules(endpoint.policy) : endpoint.policy;

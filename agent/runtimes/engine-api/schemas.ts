@@ -137,6 +137,7 @@ export const containerSchema = z.object({
     .object({
       Labels: texts,
       StopSignal: text,
+      Hostname: z.string().nullish(),
       /** The name of its image, as the user gave it. */
       Image: z.string().nullish(),
       /** The keys are such as `80/tcp`. */

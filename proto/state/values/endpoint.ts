@@ -5,7 +5,7 @@
  *   nIP × varint (2 × time of the claim + 1 if it was assigned)
  *   u8 nAlias · nAlias × text
  *   u8 nPorts · nPorts × (u8 protocol, varints: host port, port, count, length 0|4|16; host address)
- *   u8 health, 8: round robin, 16: labelled, 32: prefers the same host · varint since
+ *   u8 health, 8: round robin, 16: labelled, 32: prefers the same host, 64: virtual IP · varint since
  *   varint number of records with further aliases (aliases.ts)
  *   16 bytes: the digest of the container's description, if it has one
  *   varint time at which the container got the interface (shorter than a digest)
@@ -43,8 +43,8 @@ export interface PublishedPorts {
 /** In the order of their numbers on the wire. */
 export const HEALTH = ['running', 'healthy', 'starting', 'unhealthy', 'draining', 'paused'] as const;
 /**
- * `running`: the container has no health check. `draining`: it is about to stop. `paused`: it was paused with
- * `docker pause`.
+ * `running`: the container has no health check. `draining`: it is about to stop, or a command has drained
+ * it. `paused`: it was paused with `docker pause`.
  */
 export type Health = (typeof HEALTH)[number];
 
@@ -57,6 +57,8 @@ export interface ServiceRole {
   readonly isLabelled: boolean;
   /** Its services prefer the backends on the client's host. */
   readonly prefersSameHost?: true;
+  /** The aliases that precede its short ID are services, even without another backend. */
+  readonly wantsVip?: true;
   /** When the first backend of its services started; 0 if there was no earlier backend. */
   readonly sinceMs: number;
 }
@@ -112,6 +114,7 @@ const HEALTH_BITS = 7;
 const ROUND_ROBIN = 8;
 const LABELLED = 16;
 const PREFERS_SAME_HOST = 32;
+const WANTS_VIP = 64;
 export const MOBILITY_MAX = 0xffff_ffff;
 /** The year 10889. Limited, so that a claim can always be superseded by a later one. */
 export const SINCE_MAX_MS = 2 ** 48;
@@ -178,11 +181,12 @@ export function decodeEndpoint(bytes: Uint8Array): EndpointValue {
 }
 
 function writeRole(out: ByteWriter, role: ServiceRole): void {
-  const { health, isRoundRobin, isLabelled, prefersSameHost, sinceMs } = role;
+  const { health, isRoundRobin, isLabelled, prefersSameHost, wantsVip, sinceMs } = role;
   const flags =
     (isRoundRobin ? ROUND_ROBIN : 0) |
     (isLabelled ? LABELLED : 0) |
-    (prefersSameHost ? PREFERS_SAME_HOST : 0);
+    (prefersSameHost ? PREFERS_SAME_HOST : 0) |
+    (wantsVip ? WANTS_VIP : 0);
   out.u8(HEALTH.indexOf(health) | flags).varint(sinceMs);
 }
 
@@ -194,6 +198,7 @@ function readRole(r: ByteReader): ServiceRole {
     isRoundRobin: (flags & ROUND_ROBIN) !== 0,
     isLabelled: (flags & LABELLED) !== 0,
     ...((flags & PREFERS_SAME_HOST) !== 0 && { prefersSameHost: true }),
+    ...((flags & WANTS_VIP) !== 0 && { wantsVip: true }),
     sinceMs: r.varint(SINCE_MAX_MS),
   };
 }
@@ -204,6 +209,7 @@ export function isSameRole(a: ServiceRole, b: ServiceRole): boolean {
     a.isRoundRobin === b.isRoundRobin &&
     a.isLabelled === b.isLabelled &&
     a.prefersSameHost === b.prefersSameHost &&
+    a.wantsVip === b.wantsVip &&
     a.sinceMs === b.sinceMs
   );
 }

@@ -99,6 +99,15 @@ export const NAME_HOLDER: Procedure = {
   response: { kind: 39, maxBytes: 1_200 },
 };
 
+/**
+ * Asks whether a host treats a backend as serving (agent/commands/draining/backend-reports.ts). Each message
+ * fits in one UDP packet.
+ */
+export const BACKEND_STATE: Procedure = {
+  request: { kind: 40, maxBytes: 1_200 },
+  response: { kind: 41, maxBytes: 256 },
+};
+
 export function isRpcMessage({ request, response }: Procedure, bytes: Uint8Array): boolean {
   const isKind = bytes[2] === request.kind || bytes[2] === response.kind;
   return bytes[0] === STATE_MAGIC && bytes[1] === STATE_VERSION && isKind;

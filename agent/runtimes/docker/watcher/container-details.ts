@@ -7,6 +7,8 @@
  * result.
  */
 import type { EndpointPolicy } from '../../../../proto/policy/declared.ts';
+import { nameKey } from '../../../../proto/services/containers.ts';
+import { SHORT_ID } from '../../../../proto/services/services.ts';
 import { ENDPOINT_NAME_MAX_BYTES } from '../../../../proto/state/values/endpoint.ts';
 import { logFinding } from '../../../platform/base/findings/finding.ts';
 import type { Finding } from '../../../platform/base/findings/finding.ts';
@@ -22,9 +24,21 @@ import { descriptionOf } from '../../engine-api/description.ts';
 import type { Attachment, DockerContainer, DockerEvent } from '../../engine-api/schemas.ts';
 import type { Attached, Details, StoredContainer } from './container-file.ts';
 import type { ContainerLabels } from './container-labels.ts';
-import { ignoredLabels, imagePolicyFindings, labelFinding, policyOfLabels } from './labels.ts';
+import {
+  COMPOSE_SERVICE,
+  ignoredLabels,
+  imagePolicyFindings,
+  labelFinding,
+  policyOfLabels,
+} from './labels.ts';
 import type { SortedLabels } from './labels.ts';
-import { COMPOSE_PROJECT, isEnd, joinedService, roleOf } from '../../../overlay/endpoints/service-role.ts';
+import {
+  COMPOSE_PROJECT,
+  isEnd,
+  joinedService,
+  roleOf,
+  wantsVip,
+} from '../../../overlay/endpoints/service-role.ts';
 import type { ContainerState } from '../../../overlay/endpoints/service-role.ts';
 
 export interface DetailsDeps {
@@ -181,7 +195,10 @@ export class ContainerDetails {
     return new Set([...this.#containers.values()].flatMap(otherNetworksOf));
   }
 
-  /** The container's aliases on a Docker network. The service that its label names comes first. */
+  /**
+   * The container's aliases on a Docker network. The service that its label names comes first. If it asks for
+   * virtual IPs, only the aliases that get one precede its short ID.
+   */
   aliases(id: string, network: string): readonly string[] {
     const { name = '', details } = this.#containers.get(id) ?? {};
     const { networks = [], labels = {} } = details ?? {};
@@ -190,7 +207,12 @@ export class ContainerDetails {
     const names = service === undefined ? [] : [service];
     // The endpoint record cuts a long name, and Docker 20.10 does not list the name among the aliases.
     const longName = name.length > ENDPOINT_NAME_MAX_BYTES ? [name] : [];
-    return found === undefined ? [] : [...names, ...found.aliases, id.slice(0, 12), ...longName];
+    if (found === undefined) return [];
+
+    const shortId = id.slice(0, 12);
+    // Compose also gives a container its name as an alias.
+    const withVip = found.vipAliases?.filter((alias) => nameKey(alias) !== nameKey(name));
+    return [...names, ...(withVip ? [...withVip, shortId] : []), ...found.aliases, shortId, ...longName];
   }
 
   /** The container's Compose project, if it has been inspected. */
@@ -396,6 +418,7 @@ function detailsOf(
       id: NetworkID,
       name,
       aliases: [...Aliases, ...DNSNames],
+      ...(wantsVip(labels.labels) && { vipAliases: givenAliases(Aliases, Config) }),
       links: Links,
       options: Object.keys(DriverOpts).filter((key) => !key.startsWith('com.docker.')),
       priority: GwPriority,
@@ -409,6 +432,13 @@ function detailsOf(
     ...(dnsServers.length < HostConfig.Dns.length && { hasLoopbackDns: true }),
   };
   return { pid: State.Pid, namespace, stopSignal: Config.StopSignal, ...servers, ...labels, networks };
+}
+
+/** The aliases that the user has given. Before API 1.45, Docker adds the short ID and the host name. */
+function givenAliases(aliases: readonly string[], { Hostname, Labels }: DockerContainer['Config']): string[] {
+  const given = aliases.filter((alias) => !SHORT_ID.test(alias));
+  const mayHaveAddedHostname = given.length < aliases.length && Hostname !== Labels[COMPOSE_SERVICE];
+  return mayHaveAddedHostname ? given.filter((alias) => alias !== Hostname) : given;
 }
 
 /** A network that has not been read yet may be an overlay network. Docker's default bridge is never read. */

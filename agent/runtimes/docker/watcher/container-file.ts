@@ -34,6 +34,8 @@ const detailsSchema = z.object({
       id: z.string(),
       name: z.string(),
       aliases: textsSchema,
+      /** Those of the aliases that get a virtual IP by the label `overlayd.endpoint`. */
+      vipAliases: textsSchema.exactOptional(),
       links: textsSchema.exactOptional(),
       /** The keys of `driver-opt` that are not Docker's own. */
       options: textsSchema.exactOptional(),

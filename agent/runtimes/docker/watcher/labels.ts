@@ -29,7 +29,7 @@ export type SortedLabels = Pick<Details, 'labels' | 'imageLabels' | 'isImageGone
 /** A key in the wrong case is kept, so that it is reported as misspelt. */
 const PREFIX = /^\s*overlayd\./i;
 const TRUST = 'trust';
-const COMPOSE_SERVICE = 'com.docker.compose.service';
+export const COMPOSE_SERVICE = 'com.docker.compose.service';
 /**
  * Compose gives these labels to containers, and not to the images that it builds. A container of `run` has
  * only the second under Compose 1.
