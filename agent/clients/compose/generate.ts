@@ -5,7 +5,7 @@
  * network is only a warning: with the override Compose refuses to start, whereas without it Compose would
  * start every service on a bridge.
  */
-import { resolve } from 'node:path';
+import { dirname, resolve } from 'node:path';
 import type { ApiClient } from '../../platform/api/client.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { quoted } from '../../platform/base/shell.ts';
@@ -16,6 +16,7 @@ import { askLocalEngine } from './engine/local-engine.ts';
 import { STANDARD_INPUT, checkListed, findFiles, listAdvice, reading } from './files.ts';
 import type { ProjectFiles } from './files.ts';
 import { copiesValues } from './local-service.ts';
+import { deployedPaths } from './mounts/deployed-paths.ts';
 import { checkNetworks, creationOf } from './network-checks.ts';
 import { projectNetworks } from './networks.ts';
 import { checkOwnOverride, writeOverride } from './override-file.ts';
@@ -87,7 +88,9 @@ export async function generateOverride(
       .filter((each) => hasVirtualIp(each, containers) ?? whyNotReplaceable(each, deployment) === undefined)
       .map(({ name }) => name),
   );
-  const context = { host, project, networks, existing, virtualIps };
+  const local = services.filter(({ hosts }) => hosts.includes(host)).map(({ name }) => name);
+  const deployed = await deployedPaths(project, resolve(dirname(files.override)), local, containers);
+  const context = { host, project, networks, existing, virtualIps, paths: deployed.paths };
   const text = overrideText({ ...context, services, projectName, command: ownCommand(request) });
   const merged = await compose.config({ ...reading(files, projectName, [STANDARD_INPUT]), input: text });
   const isPrivate = services.some((service) => copiesValues(service, context));
@@ -105,6 +108,7 @@ export async function generateOverride(
     networks: networkRows(deployment),
     warnings: [
       ...dataWarnings,
+      ...deployed.warnings,
       ...projectWarnings(project, deployment, resolve(request.socket)),
       ...clusterWarnings(deployment),
       ...(needsFlags ? [flagsWarning(compose, files)] : []),

@@ -11,9 +11,15 @@ import { networkSchema } from './network-definition.ts';
 import { mapOf, scalar, texts } from './schema-parts.ts';
 
 /** A secret or a config of the project. */
-const fileObjectSchema = z.looseObject({ file: z.string().optional() });
+const fileObjectSchema = z.looseObject({
+  file: z.string().optional(),
+  content: scalar.optional(),
+  environment: z.string().optional(),
+});
 /** A secret or a config that a service mounts. */
-const fileReferences = z.array(z.looseObject({ source: z.string() })).default([]);
+const fileReferences = z
+  .array(z.looseObject({ source: z.string(), target: z.string().optional() }))
+  .default([]);
 
 const serviceSchema = z.looseObject({
   build: z
@@ -97,7 +103,7 @@ const serviceSchema = z.looseObject({
   tmpfs: texts,
   volumes: z
     .array(
-      z.object({
+      z.looseObject({
         type: z.string(),
         source: z.string().optional(),
         target: z.string().optional(),
@@ -130,6 +136,9 @@ export const HOSTS_KEY = 'x-hosts';
 export const SIMILAR_KEY = /^x-hosts?$/i;
 /** The keys of a service whose files Compose opens whenever it reads the project. */
 export const FILE_KEYS = ['env_file', 'label_file'] as const;
+/** The top-level keys whose entries become files in containers. */
+export const FILE_OBJECTS = ['configs', 'secrets'] as const;
+export type FileObjects = (typeof FILE_OBJECTS)[number];
 
 /** The top-level `x-hosts` of a file, or a key that resembles it. */
 export interface FileTop {
@@ -140,6 +149,10 @@ export interface FileTop {
 export type Project = z.infer<typeof projectSchema> & {
   /** For an included service, the top that gives its default, once for each `include` of its file. */
   readonly includedTops?: ReadonlyMap<string, readonly (FileTop | undefined)[]>;
+  /** The sources of mounts, configs and secrets that the files give as relative paths, in absolute form. */
+  readonly relativePaths?: ReadonlySet<string>;
+  /** The values of the variables that configs and secrets name with `environment`, if they are set. */
+  readonly fileVariables?: ReadonlyMap<string, string>;
 };
 export type ComposeService = z.infer<typeof serviceSchema>;
 

@@ -216,6 +216,18 @@ export class DockerApi {
     }
   }
 
+  /** A tar archive of a path in a container. */
+  async archive(id: string, inner: string): Promise<Buffer> {
+    const path = `/v${await this.version()}/containers/${id}/archive?path=${encodeURIComponent(inner)}`;
+    try {
+      const answer = await this.#requests.send(path);
+      if (answer.statusCode === 200) return await readBytes(answer);
+      throw refused(path, answer.statusCode, await readBounded(answer));
+    } catch (error) {
+      throw this.#asError(error);
+    }
+  }
+
   /** `route` has no version. */
   async change(
     method: 'POST' | 'DELETE',
@@ -325,6 +337,10 @@ export function isReadOnly(error: unknown): boolean {
 }
 
 async function readBounded(body: AsyncIterable<Uint8Array>): Promise<string> {
+  return (await readBytes(body)).toString('utf8');
+}
+
+async function readBytes(body: AsyncIterable<Uint8Array>): Promise<Buffer> {
   const chunks: Uint8Array[] = [];
   let size = 0;
   for await (const chunk of body) {
@@ -337,7 +353,7 @@ async function readBounded(body: AsyncIterable<Uint8Array>): Promise<string> {
     }
     chunks.push(chunk);
   }
-  return Buffer.concat(chunks).toString('utf8');
+  return Buffer.concat(chunks);
 }
 
 function refused(path: string, status: number | undefined, text: string): OverlaydError {

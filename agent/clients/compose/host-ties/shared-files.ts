@@ -128,6 +128,6 @@ export function isSystemPath(path: string): boolean {
   return SYSTEM_DIRECTORIES.has(path) || SYSTEM_TREES.some((tree) => tree.test(path)) || isEngineSocket(path);
 }
 
-function isWithin(path: string, directory: string): boolean {
+export function isWithin(path: string, directory: string): boolean {
   return path === directory || path.startsWith(`${directory}/`);
 }
