@@ -10,6 +10,7 @@ import { didYouMean } from './platform/config/nearest.ts';
 import { EXIT, renderError } from './platform/cli/context.ts';
 import type { CliContext } from './platform/cli/context.ts';
 import { helpLayout, helpWidth } from './platform/cli/help.ts';
+import { HOST_END } from './clients/deploy/remote/hidden-command.ts';
 
 type Loader = (context: CliContext) => Promise<Command>;
 
@@ -280,6 +281,10 @@ export async function runCli(argv: readonly string[], context: CliContext): Prom
   try {
     if (argv[0] === COMPLETE) {
       await complete(argv.slice(1), context);
+      return EXIT.good;
+    }
+    if (argv[0] === HOST_END) {
+      await (await import('./clients/deploy/remote/host-end.ts')).serveStandardStreams(context.environment);
       return EXIT.good;
     }
     const program = await buildProgram(context, argv[argv[0] === HELP ? 1 : 0], unusedBy(argv));

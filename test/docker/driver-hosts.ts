@@ -19,6 +19,8 @@ const HTTP_READY_MS = 10_000;
 
 export interface DriverOptions {
   readonly hosts: number;
+  /** The names of the hosts, instead of h1, h2 and so on. */
+  readonly names?: readonly string[];
   /** Further arguments of `overlayd run`. */
   readonly args?: readonly string[];
   /** Further arguments that differ from host to host. */
@@ -64,7 +66,7 @@ export class DriverHosts {
   /** overlayd stands before dockerd, as its unit says. */
   static async start(t: Test, options: DriverOptions): Promise<DriverHosts> {
     const { testbed, daemons } = testbedFor(t, { cluster: options.cluster });
-    for (let made = 0; made < options.hosts; made++) testbed.addHost();
+    for (let made = 0; made < options.hosts; made++) testbed.addHost(options.names?.[made]);
     const engines = await Promise.all(testbed.hosts.map((host) => Engine.hold(host)));
     const hosts = new DriverHosts(testbed, engines, daemons, options);
     for (const index of engines.keys()) hosts.startDaemon(index, options.programs?.[index]);

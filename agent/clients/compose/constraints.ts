@@ -37,6 +37,15 @@ export function readConstraints({ services }: Project, known: readonly string[])
   return constraints;
 }
 
+/** The hosts that the constraints require, as they are written. */
+export function requiredHosts({ services }: Project): string[] {
+  const texts = [...services.values()].flatMap(({ deploy }) => deploy.placement?.constraints ?? []);
+  return texts.flatMap((text) => {
+    const [, attribute, operator, value = ''] = CONSTRAINT.exec(text) ?? [];
+    return attribute?.toLowerCase() === 'node.hostname' && operator === '==' ? value : [];
+  });
+}
+
 /** The constraints may be the only sign of a stack file, so the fix declares the file as one. */
 function refusal(refused: ReadonlyMap<string, readonly string[]>, host: string): Error {
   const list = Array.from(refused, ([text, names]) => {

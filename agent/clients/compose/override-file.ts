@@ -51,6 +51,26 @@ export function checkOwnOverride(files: ProjectFiles, again: string): void {
   );
 }
 
+/**
+ * Adds the user's own override to the sources, wherever Compose would read it. A generated one stays out.
+ * Throws OverlaydError if a generated one was edited, because those edits would be lost.
+ */
+export function withOwnOverride(files: ProjectFiles, given: readonly string[]): ProjectFiles {
+  const { sources, override, listed, omitsOverride } = files;
+  if (omitsOverride) return files;
+  const author = authorAt(override);
+  if (author === 'both') {
+    throw new OverlaydError('OVL_COMPOSE_OVERRIDE', `${override} was edited after overlayd had written it`, {
+      hint: `Keep only your own lines in that file, or run "rm ${quoted(override)}" to discard them.`,
+    });
+  }
+
+  const named = given.length > 0 ? given : listed;
+  if (named.length > 0) return author === 'user' ? { ...files, sources: named } : files;
+  const own = OVERRIDE_NAMES.find((name) => (name === OVERRIDE_NAME ? author === 'user' : existsSync(name)));
+  return own === undefined ? files : { ...files, sources: [...sources, own] };
+}
+
 /** A file that does not exist may be written, like one of overlayd. A link is always the user's. */
 function authorAt(path: string): ReturnType<typeof authorOf> {
   try {

@@ -12,7 +12,7 @@
  * As in Swarm, a host must then meet all constraints.
  */
 import { listed, listedHosts, naturalOrder } from '../../platform/base/findings/limits.ts';
-import { readConstraints } from './constraints.ts';
+import { readConstraints, requiredHosts } from './constraints.ts';
 import type { Constraint } from './constraints.ts';
 import { knownHost, placementError } from './known-hosts.ts';
 import { HOSTS_KEY, SIMILAR_KEY } from './project.ts';
@@ -43,6 +43,13 @@ export function placeServices(project: Project, known: readonly string[]): Place
     const defaultHosts = (): string[] | undefined => defaultsOf(name, project, defaults, known);
     return { ...service, ...hostsOf(service, constraints.get(name)!, defaultHosts, known) };
   });
+}
+
+/** The hosts on which the files put a service, as they are written. The cluster need not be known. */
+export function writtenHostNames(project: Project): string[] {
+  const tops = [...(project.includedTops?.values() ?? [])].flat().map((top) => top?.keys);
+  const owners = [project, ...project.services.values(), ...tops];
+  return [...owners.flatMap((owner) => namesIn(owner?.[HOSTS_KEY])), ...requiredHosts(project)];
 }
 
 /** `up` registers a scheduled job with each engine, and an engine keeps a job that has moved away. */
@@ -119,16 +126,20 @@ function listedIn(
   if (value === undefined)
     throw placementError(`${subject} has the key "${similar}" instead of x-hosts`, 'Rename it to x-hosts.');
 
-  // A variable can only give a text, so a text may list several hosts.
-  const items: unknown[] = Array.isArray(value) ? value : [value];
-  const names = items.filter(isName).flatMap((item) => String(item).match(/[^\s,]+/g) ?? []);
-  if (names.length === 0 || !items.every(isName)) {
+  const names = namesIn(value);
+  if (names.length === 0 || ![value].flat().every(isName)) {
     throw placementError(
       `x-hosts of ${subject} must list at least one host, but is ${JSON.stringify(value)}`,
       `Write it as "x-hosts: [${known[0]}]". If it uses a variable, set that variable.`,
     );
   }
   return [...new Set(names.map((name) => knownHost(name, subject, known)))];
+}
+
+/** A variable can only give a text, so a text may list several hosts. */
+function namesIn(value: unknown): string[] {
+  const items: unknown[] = [value].flat();
+  return items.filter(isName).flatMap((item) => String(item).match(/[^\s,]+/g) ?? []);
 }
 
 function isName(item: unknown): item is string | number {

@@ -134,6 +134,8 @@ const projectSchema = z.looseObject({
 export const HOSTS_KEY = 'x-hosts';
 /** Compose accepts every key that begins with "x-", so a misspelt one would fall back to the default. */
 export const SIMILAR_KEY = /^x-hosts?$/i;
+export const SSH_KEY = 'x-ssh';
+export const SIMILAR_SSH_KEY = /^x-(?:ssh|shh)(?:s|[-_]hosts?)?$/i;
 /** The keys of a service whose files Compose opens whenever it reads the project. */
 export const FILE_KEYS = ['env_file', 'label_file'] as const;
 /** The top-level keys whose entries become files in containers. */

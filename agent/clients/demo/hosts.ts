@@ -84,8 +84,7 @@ export class Host extends Namespace {
   #daemons = 0;
   #containers = 0;
 
-  constructor(testbed: HostTestbed, number: number) {
-    const name = `h${number}`;
+  constructor(testbed: HostTestbed, number: number, name = `h${number}`) {
     super(name, testbed.namespaceName(name), join(testbed.scratch, name));
     this.testbed = testbed;
     this.number = number;

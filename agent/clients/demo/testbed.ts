@@ -88,12 +88,12 @@ export class Testbed {
   }
 
   /** Makes a host with an underlay address, and nothing running in it. */
-  addHost(): Host {
+  addHost(name?: string): Host {
     const number = ++this.#numbers;
     if (number > HOSTS_MAX) {
       throw new OverlaydError('OVL_DEMO_IMPOSSIBLE', `a test bed holds at most ${HOSTS_MAX} hosts`);
     }
-    const host = new Host(this, number);
+    const host = new Host(this, number, name);
     const { namespace, ipv4, ipv6, scratch } = host;
     this.record.addNamespaces([namespace]);
     const port = `p${number} netns ${this.#underlay} mtu ${this.mtu}`;

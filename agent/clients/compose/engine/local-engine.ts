@@ -15,6 +15,11 @@ export interface LocalEngine extends EngineNetworks {
   readonly containers: readonly ProjectContainer[];
 }
 
+/** The path in the variable DOCKER_HOST, or Docker's default. Undefined if it names no Unix socket. */
+export function dockerSocketOf(dockerHost: string | undefined): string | undefined {
+  return /^unix:\/\/(.+)/.exec(dockerHost || DEFAULT_HOST)?.[1];
+}
+
 /** `dockerHost` is the variable DOCKER_HOST, which Compose uses too. */
 export async function askLocalEngine(
   dockerHost: string | undefined,
@@ -22,7 +27,7 @@ export async function askLocalEngine(
   networks: readonly ProjectNetwork[],
 ): Promise<LocalEngine> {
   const empty: LocalEngine = { byName: new Map(), containers: [] };
-  const [, socket] = /^unix:\/\/(.+)/.exec(dockerHost || DEFAULT_HOST) ?? [];
+  const socket = dockerSocketOf(dockerHost);
   if (socket === undefined) return { ...empty, failure: 'DOCKER_HOST is not a Unix socket' };
 
   let docker: DockerApi | undefined;

@@ -1,12 +1,12 @@
 /**
- * Extracts from the text of a Compose file what decides the `x-hosts` of its services.
+ * Extracts from the text of a Compose file what decides the `x-hosts` of its services, and its `x-ssh`.
  *
  * Compose has accepted the text before, so this file validates nothing.
  */
 import { isAlias, isMap, isNode, isScalar, isSeq, parseAllDocuments } from 'yaml';
 import type { Document, Node, YAMLError } from 'yaml';
 import { placementError } from '../known-hosts.ts';
-import { HOSTS_KEY, SIMILAR_KEY } from '../project.ts';
+import { HOSTS_KEY, SIMILAR_KEY, SIMILAR_SSH_KEY, SSH_KEY } from '../project.ts';
 
 /** The faults that leave the structure intact, and that Compose's parser tolerates. */
 const HARMLESS = /^(?:Comments must be separated|Invalid escape sequence|Plain value cannot start)/;
@@ -33,7 +33,23 @@ export interface WrittenInclude {
   readonly envFiles: readonly string[];
 }
 
+/** One top-level `x-ssh`, or a key that resembles it. */
+export interface WrittenSsh {
+  readonly key: string;
+  readonly tag: Tag;
+  /** Undefined unless the value is a mapping. */
+  readonly entries: readonly SshEntry[] | undefined;
+}
+
+interface SshEntry {
+  readonly host: string;
+  readonly isReset: boolean;
+  /** Undefined unless the value is a text. */
+  readonly destination: string | undefined;
+}
+
 export interface WrittenDocument {
+  readonly ssh: WrittenSsh | undefined;
   readonly hosts: HostsSetting | undefined;
   /** A top-level key that may be a misspelt `x-hosts`. */
   readonly similarKey: string | undefined;
@@ -48,6 +64,7 @@ export function readDocuments(file: string, text: string): WrittenDocument[] {
     const top = entriesOf(document, document.contents);
     const services = top.get('services');
     return {
+      ssh: sshIn(document, top),
       hosts: hostsIn(document, top),
       similarKey: top.keys().find((key) => key !== HOSTS_KEY && SIMILAR_KEY.test(key)),
       includes: itemsOf(document, top.get('include')).map((item) => includeOf(document, item, file)),
@@ -121,6 +138,19 @@ function hostsIn(document: Document, keys: ReadonlyMap<string, Node | undefined>
   if (!keys.has(HOSTS_KEY)) return undefined;
   const node = keys.get(HOSTS_KEY);
   return tagOf(node) === 'reset' ? {} : { value: node?.toJS(document, { maxAliasCount: -1 }) ?? '' };
+}
+
+function sshIn(document: Document, top: ReadonlyMap<string, Node | undefined>): WrittenSsh | undefined {
+  // Next to the right key, a similar one may only hold an anchor.
+  const key = top.has(SSH_KEY) ? SSH_KEY : top.keys().find((each) => SIMILAR_SSH_KEY.test(each));
+  if (key === undefined) return undefined;
+  const node = top.get(key);
+  const entries = Array.from(entriesOf(document, node), ([host, value]) => ({
+    host,
+    isReset: tagOf(value) === 'reset',
+    destination: textOf(value),
+  }));
+  return { key, tag: tagOf(node), entries: isMap(node) ? entries : undefined };
 }
 
 /** The keys of a mapping, with those that `<<` adds. Any other node has none. */

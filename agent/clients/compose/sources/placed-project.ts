@@ -12,6 +12,7 @@ import type { ComposeProgram } from '../program.ts';
 import { FILE_KEYS, parseProject } from '../project.ts';
 import type { Project } from '../project.ts';
 import { readWrittenHosts, withWrittenHosts } from './written-hosts.ts';
+import type { WrittenHosts } from './written-hosts.ts';
 
 export interface PlacedProject {
   readonly project: Project;
@@ -28,11 +29,30 @@ export interface PlacementRequest {
   readonly host: string;
 }
 
+/** A project whose files have been found, before the cluster is known. */
+export interface ProjectReader {
+  readonly written: WrittenHosts;
+  /** The project without any `env_file` and `label_file`. */
+  readonly outline: Project;
+  /** Reads the project with the files of the services for which `hasFiles` holds. Throws OverlaydError. */
+  place(known: readonly string[], hasFiles: (service: PlacedService) => boolean): Promise<PlacedProject>;
+}
+
 /** Throws OverlaydError. */
 export async function readPlacedProject(
   compose: ComposeProgram,
   { files, projectName, known, host }: PlacementRequest,
 ): Promise<PlacedProject> {
+  const reader = await readProject(compose, files, projectName);
+  return reader.place(known, ({ hosts }) => hosts.includes(host));
+}
+
+/** Throws OverlaydError. */
+export async function readProject(
+  compose: ComposeProgram,
+  files: ProjectFiles,
+  projectName: string | undefined,
+): Promise<ProjectReader> {
   // The services of all profiles need a host, because a later command may enable any profile. Profiles that
   // exclude each other may conflict, so Compose checks the project later, with the usual profiles.
   const { flags, variables } = reading(files, projectName, [STANDARD_INPUT]);
@@ -45,20 +65,24 @@ export async function readPlacedProject(
     });
   const written = await readWrittenHosts(compose, read, files.sources);
 
-  const readWithout = async (keysOf: (service: string) => readonly string[]): Promise<PlacedProject> => {
+  const readWithout = async (keysOf: (service: string) => readonly string[]): Promise<Project> => {
     const entries = Array.from(written.services.keys(), (name) => {
       const resets = keysOf(name).map((key) => `${key}: !reset null`);
       return `${JSON.stringify(name)}: { ${resets.join(', ')} }`;
     });
-    const merged = parseProject(await read(`services: { ${entries.join(', ')} }\n`));
-    const project = withWrittenHosts(merged, written);
+    return withWrittenHosts(parseProject(await read(`services: { ${entries.join(', ')} }\n`)), written);
+  };
+  const outline = await readWithout(() => FILE_KEYS);
+
+  const place: ProjectReader['place'] = async (known, hasFiles) => {
+    const services = placeServices(outline, known);
+    const project = await readWithout((name) => {
+      const service = services.find((each) => each.name === name);
+      if (service === undefined || !hasFiles(service)) return FILE_KEYS;
+      // Compose needs the variables of a service only once its profile is enabled.
+      return service.definition.profiles.length > 0 ? ['env_file'] : [];
+    });
     return { project, services: placeServices(project, known) };
   };
-  const { services } = await readWithout(() => FILE_KEYS);
-  return readWithout((name) => {
-    const service = services.find((each) => each.name === name);
-    if (service?.hosts.includes(host) !== true) return FILE_KEYS;
-    // Compose needs the variables of a service only once its profile is enabled.
-    return service.definition.profiles.length > 0 ? ['env_file'] : [];
-  });
+  return { written, outline, place };
 }

@@ -59,16 +59,16 @@ async function filledTexts(
   let file = JSON.stringify({ services: { probe: { image: 'probe', 'x-texts': texts } } });
   if (nesting.length === 0) return ask(file);
 
-  await using directory = await mkdtempDisposable(join(tmpdir(), 'overlayd-compose-')).catch(refuse);
+  await using directory = await mkdtempDisposable(join(tmpdir(), 'overlayd-compose-')).catch(refuseTemporary);
   for (const [depth, project] of nesting.toReversed().entries()) {
     const path = join(directory.path, `${depth}.yaml`);
-    await writeFile(path, file).catch(refuse);
+    await writeFile(path, file).catch(refuseTemporary);
     file = JSON.stringify({ include: [{ path, ...project }] }).replaceAll('$', '$$$$');
   }
   return await ask(file);
 }
 
-function refuse(cause: unknown): never {
+export function refuseTemporary(cause: unknown): never {
   throw new OverlaydError('OVL_COMPOSE_FAILED', `cannot write a file in ${tmpdir()}: ${reasonOf(cause)}`, {
     hint: 'Set TMPDIR to a directory that you may change, and that has free space.',
     cause,

@@ -19,7 +19,13 @@ import type { ComposeProgram } from '../program.ts';
 import { HOSTS_KEY } from '../project.ts';
 import type { FileTop, Project } from '../project.ts';
 import { readDocuments } from './documents.ts';
-import type { HostsSetting, WrittenDocument, WrittenInclude, WrittenService } from './documents.ts';
+import type {
+  HostsSetting,
+  WrittenDocument,
+  WrittenInclude,
+  WrittenService,
+  WrittenSsh,
+} from './documents.ts';
 import { checkLoads, withVariables } from './variables.ts';
 import type { IncludedProject, ReadWith } from './variables.ts';
 
@@ -34,7 +40,12 @@ interface ServiceHosts {
   readonly tops: readonly (FileTop | undefined)[];
 }
 
-export interface WrittenHosts {
+export interface WrittenHosts extends ProjectHosts {
+  /** Each `x-ssh`, in the order of merging. An included file comes before the file that includes it. */
+  readonly ssh: readonly (WrittenSsh & { readonly file: string })[];
+}
+
+interface ProjectHosts {
   readonly top: FileTop | undefined;
   readonly services: ReadonlyMap<string, ServiceHosts>;
 }
@@ -63,7 +74,8 @@ export async function readWrittenHosts(
   await checkLoads(read);
   const paths = sources.map((source) => located(source, '.'));
   const directory = isAbsolute(paths[0]!) ? dirname(paths[0]!) : process.cwd();
-  return new Walk(compose, read).project(paths, { directory, nesting: [] });
+  const walk = new Walk(compose, read);
+  return { ...(await walk.project(paths, { directory, nesting: [] })), ssh: walk.ssh };
 }
 
 /** Replaces the `x-hosts` that Compose has merged. Throws OverlaydError. */
@@ -91,6 +103,7 @@ export function withWrittenHosts(project: Project, written: WrittenHosts): Proje
 }
 
 class Walk {
+  readonly ssh: WrittenHosts['ssh'][number][] = [];
   readonly #compose: ComposeProgram;
   readonly #read: ReadWith;
   readonly #files = new Map<string, Promise<SourceFile>>();
@@ -101,7 +114,7 @@ class Walk {
   }
 
   /** Merges the files of the main project, or of one entry of `include`. */
-  async project(paths: readonly string[], scope: Scope): Promise<WrittenHosts> {
+  async project(paths: readonly string[], scope: Scope): Promise<ProjectHosts> {
     let top: FileTop | undefined;
     const services = new Map<string, ServiceHosts>();
     for (const path of paths) {
@@ -112,6 +125,7 @@ class Walk {
         for (const { name, tag } of document.services) if (tag !== undefined) services.delete(name);
         for (const [name, later] of await this.#services(document, file, scope))
           services.set(name, merged(services.get(name), later));
+        if (document.ssh !== undefined) this.ssh.push({ ...document.ssh, file: file.name });
       }
     }
     return { top, services };
