@@ -47,6 +47,7 @@ const GROUPS: Readonly<Record<string, Readonly<Record<string, Loader>>>> = {
       ];
       return servicesCommand(context, more);
     },
+    deploy: async (context) => (await import('./clients/deploy/cli.ts')).deployCommand(context),
     compose: async (context) => (await import('./clients/compose/cli.ts')).composeCommand(context),
     peers: async (context) => (await import('./inspect/status/cli/peers.ts')).peersCommand(context),
     doctor: async (context) => (await import('./inspect/doctor/cli.ts')).doctorCommand(context),

@@ -17,7 +17,16 @@ import { findProgram } from '../programs.ts';
 import { DOCKER, Engine, imageArchive } from './engine.ts';
 
 type Runtime =
-  'podman5' | 'podman4' | 'podman3' | 'nomad' | 'keepalived' | 'openssh' | 'wireguard' | 'dnsmasq' | 'musl';
+  | 'podman5'
+  | 'podman4'
+  | 'podman3'
+  | 'nomad'
+  | 'keepalived'
+  | 'openssh'
+  | 'wireguard'
+  | 'dnsmasq'
+  | 'musl'
+  | 'registry';
 
 const ROOT = fileURLToPath(PROGRAM_ROOT);
 /** The images that the documents name. A container of them serves its host name over HTTP. */

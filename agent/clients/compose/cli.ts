@@ -16,11 +16,28 @@ const COLUMNS: readonly Column<ServiceRow>[] = [
 ];
 
 export function composeCommand(context: CliContext): Command {
-  return clientVerb('compose', "make Compose start only this host's services of a project", [
+  const command = clientVerb('compose', "make Compose start only this host's services of a project", [
     'overlayd compose',
     'overlayd compose --network blue',
     'overlayd compose -f compose.yaml -f hosts.yaml',
-  ])
+  ]);
+  return withProjectOptions(command).action(async (options: ClientOptions & ComposeRequest) => {
+    // The help lists this command, and should not wait for its modules.
+    const { generateOverride } = await import('./generate.ts');
+    const { ComposeProgram } = await import('./program.ts');
+    const compose = await ComposeProgram.find(context.environment);
+    const result = await withClient(options.socket, (client) =>
+      generateOverride(compose, client, options, context.environment['DOCKER_HOST']),
+    );
+    if (options.output === 'json') printJson(context, result);
+    else printResult(context, options, result);
+    printNotes(context, result.warnings);
+  });
+}
+
+/** The flags that choose a project. */
+export function withProjectOptions(command: Command): Command {
+  return command
     .option(
       '-f, --file <FILE>',
       'Compose file; may be repeated (default: the files that Compose finds)',
@@ -30,19 +47,7 @@ export function composeCommand(context: CliContext): Command {
     .option(
       '--network <NAME>',
       "overlayd network for the project's default network (default: the project's name)",
-    )
-    .action(async (options: ClientOptions & ComposeRequest) => {
-      // The help lists this command, and should not wait for its modules.
-      const { generateOverride } = await import('./generate.ts');
-      const { ComposeProgram } = await import('./program.ts');
-      const compose = await ComposeProgram.find(context.environment);
-      const result = await withClient(options.socket, (client) =>
-        generateOverride(compose, client, options, context.environment['DOCKER_HOST']),
-      );
-      if (options.output === 'json') printJson(context, result);
-      else printResult(context, options, result);
-      printNotes(context, result.warnings);
-    });
+    );
 }
 
 function printResult(context: CliContext, options: ClientOptions, result: ComposeResult): void {

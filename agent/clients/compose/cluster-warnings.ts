@@ -1,5 +1,6 @@
 /** Warns of what a project needs and the cluster does not have now. Each cause gets one warning. */
 import { listed, listedHosts } from '../../platform/base/findings/limits.ts';
+import type { ServiceBackend } from '../../overlay/services/schemas.ts';
 import type { Deployment } from './cluster.ts';
 import { networkWarnings, overlaydNetworks } from './network-checks.ts';
 import { attachmentOf } from './network-definition.ts';
@@ -117,16 +118,24 @@ function strayWarnings(deployment: Deployment): string[] {
 }
 
 function strayHosts(service: PlacedService, deployment: Deployment): Set<string> {
-  const { name, definition, hosts } = service;
+  return new Set(runningBackends(service, deployment).map(({ host }) => host)).difference(
+    new Set(service.hosts),
+  );
+}
+
+/** The service's containers that the cluster knows, once for each of its networks. */
+export function runningBackends(
+  { name, definition }: PlacedService,
+  deployment: Deployment,
+): ServiceBackend[] {
   const prefix = `${deployment.projectName}-${name}-`;
   // Another project on the network may have a service of the same name.
   const isOwn = (container: string): boolean =>
     container === definition.container_name ||
     container.replaceAll('_', '-').startsWith(prefix.replaceAll('_', '-'));
-  const strays = networksOf(definition, overlaydNetworks(deployment))
+  return networksOf(definition, overlaydNetworks(deployment))
     .flatMap((network) => deployment.existing.get(network.name)?.services ?? [])
     .filter((each) => each.name === name.toLowerCase())
     .flatMap(({ members }) => members)
-    .filter(({ container, host }) => isOwn(container) && !hosts.includes(host));
-  return new Set(strays.map(({ host }) => host));
+    .filter(({ container }) => isOwn(container));
 }
