@@ -13,6 +13,7 @@ import type { Finished } from '../../agent/clients/demo/process.ts';
 import { testbedProblem } from '../../agent/clients/demo/testbed.ts';
 import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
 import { DEFAULT_SOCKET } from '../../agent/platform/config/defaults.ts';
+import type { BedOwner } from '../netns/support/cluster.ts';
 import { COMPOSE_2, NEWEST_COMPOSE, composeProblem } from '../netns/support/commands/compose-shell.ts';
 import { rootTest } from '../netns/support/guard.ts';
 import { findProgram } from '../programs.ts';
@@ -93,7 +94,7 @@ export class DeployBed {
     this.#machines = new Map([...hosts.engines, outside].map((engine) => [engine.host.name, engine]));
   }
 
-  static async start(t: Test, options: DriverOptions): Promise<DeployBed> {
+  static async start(t: BedOwner, options: DriverOptions): Promise<DeployBed> {
     const args = ['--docker-networks', 'on', ...(options.args ?? [])];
     const hosts = await DriverHosts.start(t, { names: NAMES, ...options, args });
     const outside = await Engine.hold(hosts.testbed.addHost(OUTSIDE));

@@ -118,6 +118,8 @@ async function checkInPlace(t: Test, project: DeployedProject): Promise<void> {
 }
 
 async function checkRefusals(t: Test, project: DeployedProject): Promise<void> {
+  project.save({ web: server('web', ['a']) });
+  await project.deploy();
   const before = await project.containers();
   const web = server('changed', ['a']);
   const cases: [services: object, expected: RegExp, more?: string][] = [
@@ -127,7 +129,7 @@ async function checkRefusals(t: Test, project: DeployedProject): Promise<void> {
     ],
     [{ web, late: { image: 'none', pull_policy: 'never', 'x-hosts': ['b'] } }, /host b lacks the image none/],
     [{ web, side: server('side', ['b'], { network_mode: 'service:web' }) }, /"web", which does not run on b/],
-    [{ web }, /no service "wbe" \(did you mean/, 'wbe'],
+    [{ web }, /no service "webb".*web/, 'webb'],
     [
       {
         web: { ...web, healthcheck: undefined },
@@ -217,23 +219,21 @@ async function checkSharedOverride(t: Test, bed: DeployBed, compose: string, nam
   t.strictSame(await outside.deploy(), []);
   await up();
   t.strictSame(await outside.containers(), deployed, 'from deploy to overlayd compose');
+  await outside.remove();
 }
 
 deployTest('overlayd deploy', async (t) => {
   const bed = await DeployBed.start(t, { hosts: 2 });
-  await t.test('the plan, and a migration', (sub) =>
-    checkOrder(sub, new DeployedProject(bed, 'shop', { compose: COMPOSE_2 })),
-  );
-  await t.test('services that are recreated in place', (sub) =>
-    checkInPlace(sub, new DeployedProject(bed, 'ports')),
-  );
-  await t.test('a refusal comes before every change', async (sub) => {
-    const project = new DeployedProject(bed, 'checks');
-    project.save({ web: server('web', ['a']) });
-    await project.deploy();
-    await checkRefusals(sub, project);
-  });
-  await t.test('an image from a registry', (sub) => checkPull(sub, new DeployedProject(bed, 'pulled')));
+  const checks = [
+    ['the plan, and a migration', checkOrder, new DeployedProject(bed, 'shop', { compose: COMPOSE_2 })],
+    ['services that are recreated in place', checkInPlace, new DeployedProject(bed, 'ports')],
+    ['a refusal comes before every change', checkRefusals, new DeployedProject(bed, 'checks')],
+    ['an image from a registry', checkPull, new DeployedProject(bed, 'pulled')],
+  ] as const;
+  for (const [title, check, project] of checks) {
+    await t.test(title, (sub) => check(sub, project));
+    await project.remove();
+  }
   await t.test('one override with Compose 2', (sub) => checkSharedOverride(sub, bed, COMPOSE_2, 'two'));
   await t.test('one override with the newest Compose', (sub) =>
     checkSharedOverride(sub, bed, NEWEST_COMPOSE, 'newest'),

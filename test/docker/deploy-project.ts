@@ -13,9 +13,9 @@ export interface Listed {
 
 export const checkedBy = (test: string): object => ({
   test,
-  interval: '300ms',
+  interval: '1s',
   start_period: '2s',
-  retries: 3,
+  retries: 2,
 });
 
 /** Serves `text`, and ends at once. */
@@ -82,6 +82,11 @@ export class DeployedProject {
   /** Such as "a running, b exited". */
   async places(service: string): Promise<string> {
     return (await this.containers(service)).map(({ host, state }) => `${host} ${state}`).join(', ');
+  }
+
+  /** Health checks cost much CPU time. */
+  async remove(): Promise<void> {
+    for (const { host, id } of await this.containers()) await this.bed.engine(host).docker('rm', '-f', id);
   }
 
   async exec(service: string, script: string): Promise<string> {

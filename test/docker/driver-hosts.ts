@@ -8,6 +8,7 @@ import { until } from '../../agent/clients/demo/process.ts';
 import type { Testbed } from '../../agent/clients/demo/testbed.ts';
 import { testbedProblem } from '../../agent/clients/demo/testbed.ts';
 import { allKnown, signalDaemon, testbedFor } from '../netns/support/cluster.ts';
+import type { BedOwner } from '../netns/support/cluster.ts';
 import { endpointInterfaces } from '../netns/support/overlay/endpoint-interfaces.ts';
 import { rootTest } from '../netns/support/guard.ts';
 import type { DockerContainer, DockerdOptions } from './engine.ts';
@@ -64,7 +65,7 @@ export class DriverHosts {
   }
 
   /** overlayd stands before dockerd, as its unit says. */
-  static async start(t: Test, options: DriverOptions): Promise<DriverHosts> {
+  static async start(t: BedOwner, options: DriverOptions): Promise<DriverHosts> {
     const { testbed, daemons } = testbedFor(t, { cluster: options.cluster });
     for (let made = 0; made < options.hosts; made++) testbed.addHost(options.names?.[made]);
     const engines = await Promise.all(testbed.hosts.map((host) => Engine.hold(host)));

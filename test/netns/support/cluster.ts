@@ -43,11 +43,20 @@ export const RIGHTS = [
 ];
 const LOG_LINES = 25;
 
+/** A test, or a benchmark that acts as one. */
+export interface BedOwner {
+  teardown(step: () => void): void;
+  passing(): boolean;
+}
+
 /**
  * A test bed that goes with the test. When the test has failed, the logs of the daemons are shown. The
  * daemons audit their state often, and the test fails if an audit had to repair something.
  */
-export function testbedFor(t: Test, options: TestbedOptions = {}): { testbed: Testbed; daemons: Daemon[] } {
+export function testbedFor(
+  t: BedOwner,
+  options: TestbedOptions = {},
+): { testbed: Testbed; daemons: Daemon[] } {
   process.env['OVD_AUDIT_SECONDS'] ??= '3';
   const testbed = new Testbed({ runInProcess, ...options });
   const daemons: Daemon[] = [];

@@ -38,12 +38,17 @@ interface Mount {
   readonly isWritable: boolean;
 }
 
-/** One warning names all that the same services share. */
-export function sharedFileWarnings(project: Project, services: readonly PlacedService[]): string[] {
+/** One warning names all that the same services share. The user has accepted the copies of `replicated`. */
+export function sharedFileWarnings(
+  project: Project,
+  services: readonly PlacedService[],
+  replicated: readonly PlacedService[] = [],
+): string[] {
   const mounts = services.flatMap((service) => mountsOf(project, service));
   const splits = mounts.flatMap((outer) =>
     mounts
       .filter((inner) => isWithin(inner.path, outer.path) && isSplit(outer, inner))
+      .filter((inner) => inner !== outer || !replicated.includes(outer.service))
       .map((inner) => ({ outer, inner })),
   );
   // A directory sorts before the paths below it.
