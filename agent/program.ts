@@ -48,7 +48,11 @@ const GROUPS: Readonly<Record<string, Readonly<Record<string, Loader>>>> = {
       return servicesCommand(context, more);
     },
     deploy: async (context) => (await import('./clients/deploy/cli.ts')).deployCommand(context),
-    compose: async (context) => (await import('./clients/compose/cli.ts')).composeCommand(context),
+    compose: async (context) => {
+      const { composeCommand } = await import('./clients/compose/cli.ts');
+      const { withProjectCommands } = await import('./clients/deploy/operate/cli.ts');
+      return withProjectCommands(composeCommand(context), context);
+    },
     peers: async (context) => (await import('./inspect/status/cli/peers.ts')).peersCommand(context),
     doctor: async (context) => (await import('./inspect/doctor/cli.ts')).doctorCommand(context),
   },
@@ -156,6 +160,8 @@ export async function buildProgram(
     verbs.map(async ({ group, load }) => (await load(context)).helpGroup(group)),
   );
   if (name !== undefined && name !== called) commands[0]?.alias(called!);
+  // The program that "compose exec" runs may get the argument --version.
+  program.enablePositionalOptions(names.includes('compose'));
   for (const command of commands) program.addCommand(command);
   program.commandsGroup('Other:').helpCommand('help [verb...]', 'show help for a command, like --help');
   configure(program, context);
@@ -194,6 +200,12 @@ function usageError(command: Command, text: string): OverlaydError {
   const [word = ''] = parent?.args ?? [];
   if (parent && text.includes('too many arguments') && !subcommandOf(parent, word))
     return usageError(parent, `unknown command '${word}'${didYouMean(word, namesOf(parent))}`);
+  if (command.name() === 'compose' && text.includes('too many arguments')) {
+    const [first = ''] = command.args;
+    const advice =
+      first === 'up' ? ' (did you mean "overlayd deploy"?)' : didYouMean(first, namesOf(command));
+    return usageError(command, `unknown command '${first}'${advice}`);
+  }
   const message = text
     .trim()
     .replace(/^error: /, '')

@@ -2,7 +2,7 @@
  * Docker hosts a, b, c and so on with a real sshd each, and a machine outside their cluster.
  *
  * Each machine has its own /etc, /run and /var/lib. The home directories are under /run, so no machine sees
- * the projects of another. A login finds only overlayd and Docker's client, and both at their default sockets.
+ * the projects of another. A login finds only overlayd and Docker's client, with the default sockets.
  */
 import { mkdirSync, readFileSync, symlinkSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
@@ -215,7 +215,7 @@ export class DeployShell {
   }
 
   /** Starts one command. `kill` sends a signal to that command alone. */
-  spawn(command: string): { process: Background; kill(signal: string): Promise<unknown> } {
+  spawn(command: string): { process: Background; kill: (signal: string) => Promise<unknown> } {
     const pidFile = `${this.bin}/${++backgrounds}.pid`;
     const process = new Background(this.#argv(`echo $$ >${pidFile}; exec ${command}`));
     return { process, kill: (signal) => this.must(`kill -${signal} $(cat ${pidFile})`) };

@@ -3,6 +3,7 @@ import { randomUUID } from 'node:crypto';
 import { existsSync, lstatSync, readFileSync } from 'node:fs';
 import { open, rename, rm, stat } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
+import { parse } from 'yaml';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { reasonOf } from '../../platform/base/reason.ts';
 import { quoted } from '../../platform/base/shell.ts';
@@ -69,6 +70,23 @@ export function withOwnOverride(files: ProjectFiles, given: readonly string[]): 
   if (named.length > 0) return author === 'user' ? { ...files, sources: named } : files;
   const own = OVERRIDE_NAMES.find((name) => (name === OVERRIDE_NAME ? author === 'user' : existsSync(name)));
   return own === undefined ? files : { ...files, sources: [...sources, own] };
+}
+
+/**
+ * Throws OverlaydError if a generated override, which -p has given a name, makes plain Compose mean another
+ * project than `name`. A deployment under the wrong name would start everything a second time.
+ */
+export function checkProjectName({ override }: ProjectFiles, name: string): void {
+  const text = authorAt(override) === 'overlayd' ? readIfAny(override) : undefined;
+  const { name: earlier = name } = (parse(text ?? '', { schema: 'failsafe', logLevel: 'silent' }) ?? {}) as {
+    name?: string;
+  };
+  if (earlier === name) return;
+  const message = `${override} was written for the project "${earlier}", but the files alone mean "${name}"`;
+  throw new OverlaydError('OVL_COMPOSE_OVERRIDE', message, {
+    hint: `Choose one with -p, or write "name: ${earlier}" at the top of the Compose file.`,
+    exitCode: 2,
+  });
 }
 
 /** A file that does not exist may be written, like one of overlayd. A link is always the user's. */

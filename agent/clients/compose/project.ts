@@ -122,6 +122,7 @@ const projectSchema = z.looseObject({
   volumes: mapOf(
     z.object({
       name: z.string().optional(),
+      external: z.boolean().optional(),
       driver: z.string().optional(),
       driver_opts: mapOf(scalar),
       labels: mapOf(scalar),

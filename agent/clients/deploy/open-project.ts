@@ -11,7 +11,7 @@ import type { CliContext } from '../../platform/cli/context.ts';
 import { findFiles } from '../compose/files.ts';
 import type { ProjectFiles } from '../compose/files.ts';
 import type { ComposeRequest } from '../compose/generate.ts';
-import { withOwnOverride } from '../compose/override-file.ts';
+import { checkProjectName, withOwnOverride } from '../compose/override-file.ts';
 import { writtenHostNames } from '../compose/placement.ts';
 import { ComposeProgram } from '../compose/program.ts';
 import type { Project } from '../compose/project.ts';
@@ -51,6 +51,7 @@ export async function withProject<T>(
   const files = withOwnOverride(await findFiles(compose, file), file);
   const reader = await readProject(compose, files, projectName);
   const { outline } = reader;
+  if (projectName === undefined) checkProjectName(files, outline.name);
   const destinations = readDestinations(reader);
 
   using lifetime = startLifetime();

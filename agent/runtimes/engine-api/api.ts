@@ -203,11 +203,15 @@ export class DockerApi {
   }
 
   /** Container and network events from now on, as JSON lines. */
-  async events(signal: AbortSignal): Promise<ByteStream> {
+  events(signal: AbortSignal): Promise<ByteStream> {
     const filters = encodeURIComponent(JSON.stringify({ type: ['container', 'network'] }));
-    const path = `/v${await this.version()}/events?filters=${filters}`;
+    return this.stream(`/events?filters=${filters}`, signal);
+  }
+
+  /** A response that may pause for ever once it has begun. `route` has no version. */
+  async stream(route: string, signal: AbortSignal): Promise<ByteStream> {
+    const path = `/v${await this.version()}${route}`;
     try {
-      // Docker sends the headers at once, then nothing until the first event.
       const answer = await this.#requests.send(path, { signal, isEndless: true });
       if (answer.statusCode === 200) return answer;
       throw refused(path, answer.statusCode, await readBounded(answer));

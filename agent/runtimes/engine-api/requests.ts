@@ -33,7 +33,8 @@ export class Requests {
     return new Promise((resolve, reject) => {
       const sent = request({
         socketPath: this.#socketPath,
-        agent: this.#agent,
+        // Endless responses would use up the agent's connections.
+        agent: isEndless ? false : this.#agent,
         method,
         path,
         timeout: silenceMs,

@@ -22,15 +22,10 @@ export async function selectServices(
   names: readonly string[],
   choices: ComposeChoices,
 ): Promise<Selection> {
-  const known = services.map(({ name }) => name);
-  const unknown = names.find((name) => !known.includes(name));
-  if (unknown !== undefined) {
-    const message = `the project has no service "${unknown}"${didYouMean(unknown, known)}`;
-    throw new OverlaydError('OVL_USAGE', printable(message), {
-      hint: printable(`Its services are ${listed(known)}.`),
-      exitCode: 2,
-    });
-  }
+  checkServiceNames(
+    names,
+    services.map(({ name }) => name),
+  );
 
   const enabled = new Set(await enabledNames(project, services, choices));
   const isOn = (name: string): boolean => enabled.has(name) || names.includes(name);
@@ -39,6 +34,17 @@ export async function selectServices(
   const isEnough = candidates.every(({ name }) => enabled.has(name));
   const more = isEnough ? [] : candidates.flatMap(({ definition }) => definition.profiles.slice(0, 1));
   return { candidates, profiles: [...new Set([...choices.profiles, ...more])] };
+}
+
+/** Throws OverlaydError. */
+export function checkServiceNames(names: readonly string[], known: readonly string[]): void {
+  const unknown = names.find((name) => !known.includes(name));
+  if (unknown === undefined) return;
+  const message = `the project has no service "${unknown}"${didYouMean(unknown, known)}`;
+  throw new OverlaydError('OVL_USAGE', printable(message), {
+    hint: printable(`Its services are ${listed(known)}.`),
+    exitCode: 2,
+  });
 }
 
 /** The variable COMPOSE_PROFILES may be in a file that only Compose reads. */

@@ -56,10 +56,15 @@ export async function findCluster(request: AccessRequest): Promise<ClusterAccess
 
   for (const name of placed.filter((each) => !isOwn(each))) logIn(request, name, true).catch(() => undefined);
   const local = ownName === undefined ? undefined : await logins.local(ownName, socket);
-  const isLocalNamed = named.length === 0 || named.some(isOwn);
-  const entry = local !== undefined && isLocalNamed ? local : await chooseEntry(request, named, local);
+  const others = named.filter((name) => !isOwn(name));
+  const ownCluster = local && (await askCluster(local.daemon));
+  const ownNames = ownCluster?.hosts.map(({ name }) => name) ?? [];
+  const isLocalMeant =
+    others.length === 0 || (named.some(isOwn) && firstUnknown(named, ownNames) === undefined);
+  const entry =
+    local !== undefined && isLocalMeant ? local : await chooseEntry(request, others, local, ownNames);
 
-  const cluster = await askCluster(entry.daemon);
+  const cluster = entry === local ? ownCluster! : await askCluster(entry.daemon);
   const known = cluster.hosts.map(({ name }) => name);
   for (const name of destinations.keys()) knownHost(name, SSH_KEY, known);
 
@@ -73,21 +78,26 @@ export async function findCluster(request: AccessRequest): Promise<ClusterAccess
   return { cluster, entry, reach };
 }
 
-/** The files do not name this machine, so its daemon counts only if it is in the cluster of those hosts. */
+function firstUnknown(named: readonly string[], known: readonly string[]): string | undefined {
+  return named.find((name) => !known.some((each) => isSameName(each, name)));
+}
+
+/** This machine counts only if it is in the cluster of the named hosts. `known` are the hosts of its own. */
 async function chooseEntry(
   request: AccessRequest,
   named: readonly string[],
   local: OpenLink | undefined,
+  known: readonly string[],
 ): Promise<OpenLink> {
   try {
     const first = await firstToAnswer(request, named);
     return local !== undefined && (await isMember(local.status, first)) ? local : first;
   } catch (error) {
     if (local === undefined || !(error instanceof OverlaydError)) throw error;
-    const known = (await askCluster(local.daemon)).hosts.map(({ name }) => name);
-    const unknown = named.find((name) => !known.some((each) => isSameName(each, name)));
-    // Hosts that are down do not hide the rest of the cluster.
-    if (unknown === undefined) return local;
+    const unknown = firstUnknown(named, known);
+    // Hosts that are down do not hide the rest of the cluster, but a destination may lead to another cluster.
+    if (unknown === undefined && request.destinations.size === 0) return local;
+    if (unknown === undefined) throw error;
     const hint = `The cluster of this machine has no host "${unknown}"${didYouMean(unknown, known)}.`;
     const { code, message, exitCode } = error;
     throw new OverlaydError(code, message, { hint: `${printable(hint)} ${error.hint ?? ''}`, exitCode });

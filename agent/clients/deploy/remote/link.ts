@@ -5,6 +5,7 @@ import type { z } from 'zod';
 import { ApiClient } from '../../../platform/api/client.ts';
 import type { Question } from '../../../platform/api/client.ts';
 import type { RouteSpec } from '../../../platform/api/route.ts';
+import { OverlaydError } from '../../../platform/base/errors.ts';
 import { DockerApi } from '../../../runtimes/engine-api/api.ts';
 import type { ByteStream } from '../../../runtimes/engine-api/api.ts';
 import { statusApi } from '../../../inspect/status/api.ts';
@@ -114,8 +115,8 @@ class HostDocker extends DockerApi {
     return explained(this.#connection, 'docker', super.release(signal));
   }
 
-  override events(signal: AbortSignal): Promise<ByteStream> {
-    return explained(this.#connection, 'docker', super.events(signal));
+  override async stream(route: string, signal: AbortSignal): Promise<ByteStream> {
+    return this.#read(await explained(this.#connection, 'docker', super.stream(route, signal)));
   }
 
   override change(...request: Parameters<DockerApi['change']>): Promise<void> {
@@ -124,5 +125,13 @@ class HostDocker extends DockerApi {
 
   override get<T>(path: string, schema: z.ZodType<T>, signal?: AbortSignal): Promise<T> {
     return explained(this.#connection, 'docker', super.get(path, schema, signal));
+  }
+
+  async *#read(body: ByteStream): ByteStream {
+    try {
+      yield* body;
+    } catch (cause) {
+      throw this.#connection.explain('docker', new OverlaydError('OVL_DOCKER_ABSENT', '', { cause }));
+    }
   }
 }

@@ -43,7 +43,7 @@ export function loginError(attempt: Attempt, status: number | null | 'late', std
   const reason = said.slice(-LINES_SHOWN).join(' ').replace(/\.$/, '') || `exit status ${status}`;
   const subject = destination === host ? `host ${host}` : `host ${host} (${destination})`;
   const ssh = `ssh ${quoted(destination)}`;
-  const check = `Check that "${ssh} overlayd --version" works.`;
+  const check = `Check that "${ssh} overlayd version" works.`;
 
   if (status === 'late') return failure('OVL_SSH_FAILED', `the login to ${subject} takes too long`, check);
   if (stderr.includes(`unknown command '${HOST_END}'`)) {
