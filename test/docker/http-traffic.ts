@@ -28,6 +28,8 @@ const SERVER = fileURLToPath(new URL('plain-server-child.js', import.meta.url));
 export const PLAIN_SERVER = {
   volumes: ['/usr:/usr:ro', '/lib:/lib:ro', '/lib64:/lib64:ro', `${SERVER}:/server.mjs:ro`],
   command: (name: string): string[] => [process.execPath, '/server.mjs', name],
+  /** For a namespace that has this machine's files. */
+  commandOnHost: (name: string): string[] => [process.execPath, SERVER, name],
   healthCheck: 'wget -Y off -qO- http://127.0.0.1/',
 };
 

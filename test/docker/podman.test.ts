@@ -293,6 +293,26 @@ rootTest('Podman 5 and Docker share networks', problem, async (t) => {
     await Promise.all([docker.sh('docker rm -f near-1'), podman.sh('podman rm -f -t 0 near-2')]);
   });
 
+  await t.test(
+    'the label for a virtual IP applies to a Podman container, which can be drained',
+    async (sub) => {
+      const flags =
+        '--network-alias solo --network-alias solo-1 --hostname box --label overlayd.endpoint=vip';
+      await podman.sh(`podman run -d --network blue --name solo-1 ${flags} my-server`);
+      const modeOf = async (name: string): Promise<unknown> =>
+        (JSON.parse(await podman.sh(`overlayd services inspect ${name} -o json`)) as Service[])[0]?.mode;
+      await docker.untilPrints('overlayd services inspect solo', /^mode +vip$[^]*solo-1 +h2 +running/m);
+      sub.strictSame([await modeOf('solo-1'), await modeOf('box')], [undefined, undefined]);
+      sub.notMatch(await podman.sh('overlayd doctor || true'), 'overlayd.endpoint');
+
+      sub.match(await podman.sh('overlayd services drain solo --force'), 'solo-1 is drained');
+      sub.match(await docker.sh('overlayd services inspect solo'), /solo-1 +h2 +draining/);
+      await podman.sh('podman restart -t 0 solo-1');
+      await docker.untilPrints('overlayd services inspect solo', /solo-1 +h2 +running/);
+      await podman.sh('podman rm -f -t 0 solo-1');
+    },
+  );
+
   await t.test('pods and renamed containers have their names', async () => {
     const pod = `--name pair --network blue --infra-image my-server --cgroup-parent /${podman.cgroup}`;
     await podman.sh(`podman pod create ${pod} && podman pod start pair`);

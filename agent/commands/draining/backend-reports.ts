@@ -1,4 +1,4 @@
-/** Waits until the hosts of a network know whether a backend serves, and answers that request for this host. */
+/** Waits until the hosts of a network know whether a backend serves, and tells that of this host. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { z } from 'zod';
 import { backendOf, isServing } from '../../../proto/services/backends.ts';

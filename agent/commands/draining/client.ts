@@ -37,7 +37,7 @@ export const DRAIN_TIMEOUT_MS = 30_000;
 export const LAST_BACKEND = 'OVL_LAST_BACKEND';
 const POLL_MS = 200;
 /** The wait for the record of a backend that has just become healthy, or has just started. */
-const REPLACEMENT_MS = { known: 10_000, unknown: 2_000 };
+const REPLACEMENT_MS = { known: 10_000, unknown: 3_000 };
 /** The time in which hosts update their tables, and the connections that they have begun arrive. */
 const SETTLE_MS = 1_000;
 /** Traefik applies at most one change in two seconds. */
@@ -111,12 +111,14 @@ async function awaitReplacements(
   report: (text: string) => void,
 ): Promise<{ containers: string[]; unconfirmed: string[] }> {
   for (const startMs = monotonicMs(); ; await sleep(POLL_MS)) {
+    // A response can take seconds, and shows the backends at the time of its request.
+    const waitedMs = monotonicMs() - startMs;
     const found = await client.ask(servicesApi.replacements, { body: { containers: [...containers] } });
     const lacking = found.unserved.find(({ name }) => keepsServing(name));
     if (lacking === undefined) return found;
 
     const subject = `"${lacking.name}" in network "${lacking.network}"`;
-    if (monotonicMs() - startMs >= REPLACEMENT_MS[lacking.hasOthers ? 'known' : 'unknown']) {
+    if (waitedMs >= REPLACEMENT_MS[lacking.hasOthers ? 'known' : 'unknown']) {
       throw new OverlaydError(
         LAST_BACKEND,
         `${subject} has no other serving backend, so nothing was drained`,

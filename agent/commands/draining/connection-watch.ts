@@ -99,10 +99,12 @@ export class ConnectionWatch {
 
     await namespaces.withSocket(netns, 'listeners', async (netlink) => {
       do {
-        const beganMs = monotonicMs();
+        // The time on the clock would thin out the readings whenever other processes use the CPU.
+        const before = process.threadCpuUsage();
         this.#read(netlink);
         onRead();
-        await sleep(Math.max(READ_EVERY_MS, pauseAfterMs(monotonicMs() - beganMs, PAUSE_FACTOR)));
+        const { user, system } = process.threadCpuUsage(before);
+        await sleep(Math.max(READ_EVERY_MS, pauseAfterMs((user + system) / 1_000, PAUSE_FACTOR)));
       } while (monotonicMs() < this.#endMs && isDrained());
     });
   }

@@ -12,10 +12,18 @@ export type Phase = 'busy' | 'pause' | 'idle';
 type Speaker = 'client' | 'server' | 'unknown';
 type Counters = Pick<TcpActivity, 'dataIn' | 'dataOut' | 'acksIn' | 'acksOut'>;
 
+/** A request with its response. */
+interface Exchange {
+  /** The longest silence within the response. */
+  readonly stallMs: number;
+  /** The silence between the response and the next request. */
+  readonly pauseMs: number;
+}
+
 /** The silence after which a connection is idle, by the side that has sent the last data. */
 const IDLE_MS: Readonly<Record<Speaker, number>> = { server: 2_000, unknown: 10_000, client: Infinity };
-/** This many of the client's latest pauses predict the next one. */
-const PAUSES = 2;
+/** This many of the latest exchanges predict the next one. */
+const EXCHANGES = { min: 2, max: 4 };
 /** A shorter pause is lost in the resolution of the times. */
 const PAUSE_MIN_MS = 10;
 const UNUSED: Counters = { dataIn: 0, dataOut: 0, acksIn: 0, acksOut: 0 };
@@ -25,8 +33,8 @@ export class Conversation {
   #lastSpeaker: Speaker = 'unknown';
   /** The last reading before the latest data. */
   #base = UNUSED;
-  #pausesMs: readonly number[] = [];
-  /** The longest silence within a response. */
+  #exchanges: readonly Exchange[] = [];
+  /** The longest silence within the current response. */
   #stallMs = 0;
 
   /** Takes the next reading. Readings must be a few milliseconds apart to find a `pause`. */
@@ -50,16 +58,21 @@ export class Conversation {
     const hasReceived = now.dataIn !== last.dataIn;
     const hasSent = now.dataOut !== last.dataOut;
 
-    if (hasReceived && (hadResponded || hasSent))
-      this.#pausesMs = [...this.#pausesMs, hadResponded ? silenceOf(last) : 0].slice(-PAUSES);
-    else if (hadResponded) this.#stallMs = Math.max(this.#stallMs, silenceOf(last));
+    if (hasReceived && (hadResponded || hasSent)) {
+      const ended = { stallMs: this.#stallMs, pauseMs: hadResponded ? silenceOf(last) : 0 };
+      this.#exchanges = [...this.#exchanges, ended].slice(-EXCHANGES.max);
+      this.#stallMs = 0;
+    } else if (hadResponded) this.#stallMs = Math.max(this.#stallMs, silenceOf(last));
   }
 
   #isEarlyInPause(silenceMs: number, rttMs: number): boolean {
+    const exchanges = this.#exchanges;
     // The server sees the client's pause plus one round trip.
-    const pauseMs = Math.min(...this.#pausesMs) - rttMs;
-    if (this.#pausesMs.length < PAUSES || pauseMs < PAUSE_MIN_MS) return false;
-    return silenceMs >= Math.max(pauseMs / 4, 2 * this.#stallMs) && silenceMs <= pauseMs / 2;
+    const pauseMs = Math.min(...exchanges.map((each) => each.pauseMs)) - rttMs;
+    if (exchanges.length < EXCHANGES.min || pauseMs < PAUSE_MIN_MS) return false;
+
+    const stallMs = Math.max(this.#stallMs, ...exchanges.map((each) => each.stallMs));
+    return silenceMs >= Math.max(pauseMs / 4, 2 * stallMs) && silenceMs <= pauseMs / 2;
   }
 }
 

@@ -49,6 +49,7 @@ interface Plan {
   readonly policy: EndpointPolicy;
   readonly upstream: CallerFacts['upstream'];
   readonly project: CallerFacts['project'];
+  readonly wantsVip: CallerFacts['wantsVip'];
 }
 
 export class Attacher {
@@ -65,12 +66,12 @@ export class Attacher {
     id: string,
     request: AttachRequest,
     network: NetworkDefinition,
-    { isExclusive = false, policy: ready, upstream, project }: CallerFacts,
+    { isExclusive = false, policy: ready, upstream, project, wantsVip }: CallerFacts,
   ): Promise<AttachmentRecord> {
     const { runtime, endpoints, log } = this.#options;
     const { name = defaultName(request.container), service, allow, allowOut, groups } = request;
     const policy = withNames(ready ?? { allow, allowOut, groups }, { name, service });
-    const plan = { id, request, network, name, policy, upstream, project };
+    const plan = { id, request, network, name, policy, upstream, project, wantsVip };
     return runtime.namespaces.with(request.netns, async (interfaces) => {
       checkNameIsFree(interfaces, request, isExclusive ? undefined : endpoints.get(id));
       await this.remove(id);
@@ -138,6 +139,7 @@ export class Attacher {
       service,
       ...(request.prefer && { prefer: request.prefer }),
       ...(plan.project && { project: plan.project }),
+      ...(plan.wantsVip && { wantsVip: true }),
       health,
       mac: endpoint.mac,
       mtu: config.mtu ?? network.mtu,

@@ -44,6 +44,8 @@ export interface CallerFacts extends Pick<Start, 'createdMs' | 'isOrchestrated' 
   readonly upstream?: readonly string[] | undefined;
   /** The container's Compose project. */
   readonly project?: string | undefined;
+  /** The aliases that precede the container's short ID get virtual IPs. */
+  readonly wantsVip?: boolean;
 }
 
 export interface Attachments {

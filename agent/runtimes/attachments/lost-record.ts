@@ -46,6 +46,7 @@ export async function rebuildRecord(
     aliases: workload?.aliases?.filter((alias) => alias !== service && alias !== name) ?? [],
     service,
     ...(workload?.role?.prefersSameHost && { prefer: SAME_HOST }),
+    ...(workload?.role?.wantsVip && { wantsVip: true }),
     health: workload?.role?.health ?? 'running',
     mac,
     mtu: config.mtu ?? network.mtu,

@@ -30,8 +30,7 @@ export function openAttachmentsRuntime(journal: EndpointJournal): AttachmentsRun
   const records = new AttachmentRecords(journal.journal);
   journal.amend(RUNTIME, (endpoint) => {
     // After a reboot, a path such as /proc/PID/ns/net can lead to an unrelated namespace.
-    if (records.isOfOtherBoot)
-      return { ...endpoint, netns: undefined, workload: undefined, isDrained: undefined };
+    if (records.isOfOtherBoot) return { ...endpoint, netns: undefined, workload: undefined };
     // The record decides, because it is the commit point.
     const record = records.get(endpoint.id);
     const policy = journal.journal.isDamaged ? withoutCompiledRules(endpoint.policy) : endpoint.policy;
@@ -79,14 +78,20 @@ export function withNames(
 }
 
 export function workloadOf(record: AttachmentRecord): Workload {
-  const { name, aliases, service, prefer, health, project, container, netns } = record;
+  const { name, aliases, service, prefer, wantsVip, health, project, container, netns } = record;
   const pid = /^\/proc\/(\d+)\/ns\/net$/.exec(netns)?.[1];
   // The endpoint record cuts a long name, but not an alias.
   const longName = Buffer.byteLength(name) > ENDPOINT_NAME_MAX_BYTES ? [name] : [];
   return {
     name,
     aliases: [...(service === undefined ? [] : [service]), ...aliases, ...longName],
-    role: { health, isLabelled: service !== undefined, isRoundRobin: false, ...preferenceOf(prefer) },
+    role: {
+      health,
+      isLabelled: service !== undefined,
+      isRoundRobin: false,
+      ...preferenceOf(prefer),
+      ...(wantsVip && { wantsVip }),
+    },
     ...(project !== undefined && { project }),
     container: {
       id: container,

@@ -81,6 +81,7 @@ export const attachmentSchema = z.object({
   service: z.string().optional(),
   prefer: z.string().optional(),
   project: z.string().optional().describe("The Compose project of Podman's container"),
+  wantsVip: z.literal(true).optional().describe("Podman's container has the label overlayd.endpoint=vip"),
   health: z.enum(HEALTH),
   mac: z.string(),
   mtu: z.int(),

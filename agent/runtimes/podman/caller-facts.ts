@@ -1,5 +1,6 @@
 /** Adds to a request of Podman what its plugin protocols, netavark and CNI, leave out. */
-import { isOneOff, labelledService } from '../../overlay/endpoints/service-role.ts';
+import { nameKey } from '../../../proto/services/containers.ts';
+import { isOneOff, labelledService, wantsVip } from '../../overlay/endpoints/service-role.ts';
 import type { Networks } from '../../overlay/networks/interface.ts';
 import { storedOptionOf } from '../../overlay/networks/options.ts';
 import type { CallerFacts } from '../attachments/interface.ts';
@@ -23,9 +24,20 @@ export async function completedForPodman(
     createdMs: stored.createdMs,
     upstream: stored.dnsServers,
     project: composeProjectOf(stored.labels),
+    wantsVip: wantsVip(stored.labels),
     ignored: isOffOnPurpose ? undefined : ignoredProtection(stored.labels, request),
   };
-  return [{ ...request, service: request.service ?? aliasedService(stored.labels, request) }, facts];
+  const service = request.service ?? aliasedService(stored.labels, request);
+  return [{ ...request, service, ...(facts.wantsVip && { aliases: withNameLast(request) }) }, facts];
+}
+
+/**
+ * Podman lists the given aliases before the short ID and the host name. Compose gives the container's name as
+ * an alias too, which must get no virtual IP.
+ */
+function withNameLast({ name = '', aliases = [] }: AttachRequest): string[] {
+  const isName = (alias: string): number => Number(nameKey(alias) === nameKey(name));
+  return aliases.toSorted((a, b) => isName(a) - isName(b));
 }
 
 /**

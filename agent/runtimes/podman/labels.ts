@@ -1,6 +1,6 @@
 /**
  * Refuses and reports the labels of Podman's containers. They do not apply, because overlayd cannot read them
- * with every version and storage of Podman. caller-facts.ts has the one exception.
+ * with every version and storage of Podman. caller-facts.ts has the exceptions.
  */
 import { POLICY_LABELS, POLICY_LISTS } from '../../../proto/policy/rules.ts';
 import { SAME_HOST } from '../../../proto/services/preference.ts';
@@ -8,6 +8,7 @@ import type { Finding } from '../../platform/base/findings/finding.ts';
 import { ourKeys, severityOf } from '../../overlay/endpoints/label-keys.ts';
 import {
   COMPOSE_PROJECT,
+  ENDPOINT_LABEL,
   PREFER_LABEL,
   SERVICE_LABEL,
   isOneOff,
@@ -63,6 +64,7 @@ export function podmanLabelFindings(
     ourKeys(container.Labels).flatMap((label): Finding | [] => {
       if ([SERVICE_LABEL, PREFER_LABEL].includes(label) && isOneOff(container.Labels)) return [];
       const own = attachments.filter((attachment) => attachment.container === container.Id);
+      if (label === ENDPOINT_LABEL && own.some(({ wantsVip }) => wantsVip)) return [];
       const field = FIELDS.get(label);
       const lacking = own.find((attachment) => field === undefined || attachment[field] === undefined);
       if (own.length > 0 && lacking === undefined) return [];

@@ -11,6 +11,8 @@ import { testbedProblem } from '../../../agent/clients/demo/testbed.ts';
 import { SocketSource } from '../../../agent/platform/io/sockets/socket-source.ts';
 import { explainApi } from '../../../agent/inspect/explain/api.ts';
 import { networksApi } from '../../../agent/overlay/networks/commands/api.ts';
+import { drainContainers, resumeContainers } from '../../../agent/commands/draining/client.ts';
+import { PLAIN_SERVER } from '../../docker/http-traffic.ts';
 import { expectMatch } from '../../match.ts';
 import { IS_SOAK } from '../../soak.ts';
 import { CRASHING_PROGRAM, CRASH_STEPS, checkCrashes } from '../support/runtimes/attach-crashes.ts';
@@ -100,6 +102,22 @@ rootTest(
         [{ detail: `No program in ${to} listens on TCP port 81.` }],
         'the helper lets "explain" list the sockets of a container',
       );
+
+    const idleServer = named.spawn(PLAIN_SERVER.commandOnHost('named'));
+    await until('the server listens', WAIT_MS, () => idleServer.log().includes('listening'));
+    const connect = `require('net').connect(80, '${ipOf(first)}', () => console.log('open'))
+      .on('error', (error) => console.log(error.code))`;
+    const idle = pause.spawn([process.execPath, '-e', connect]);
+    await until('the connection is open', WAIT_MS, () => idle.log().includes('open'));
+    t.strictSame(
+      await drainContainers(client, ['named'], { timeoutMs: WAIT_MS }),
+      { remaining: 0, unconfirmed: [], unobserved: [] },
+      'the helper lets a drain see the connections of a container',
+    );
+    await until('the drain has reset the connection', WAIT_MS, () => idle.log().includes('ECONNRESET'));
+    await idleServer.stop();
+    await resumeContainers(client, ['named']);
+
     await service.stop();
     await service.systemctl('start');
     await checkAll('after a stop');

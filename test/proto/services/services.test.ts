@@ -86,6 +86,15 @@ void t.test('a label makes a single container a service, and can select DNS roun
   test.match(seen([dnsrr, container(2, 'old', { aliases: ['shop'] })]).get('shop'), { mode: 'dnsrr' });
 });
 
+void t.test(
+  'a container that wants virtual IPs gets them for the aliases before its short ID',
+  async (test) => {
+    const aliases = ['web', 'shop', '0123456789ab', 'one', 'hostname'];
+    const single = container(1, 'one', { aliases, role: { ...NO_ROLE, wantsVip: true } });
+    test.strictSame([...seen([single]).keys()], ['web', 'shop']);
+  },
+);
+
 void t.test('a backend has the health that its host announces, or is gone with its host', async (test) => {
   const states: Health[] = ['running', 'healthy', 'starting', 'unhealthy', 'draining'];
   const records = states.map((health, i) =>

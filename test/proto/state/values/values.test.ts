@@ -57,6 +57,9 @@ void t.test(
     const preferring = { ...endpoint, ports, role: { ...NO_ROLE, prefersSameHost: true } } as const;
     test.equal(toHex(encodeEndpoint(preferring)), `${toHex(published)}2000`);
     test.strictSame(decodeEndpoint(encodeEndpoint(preferring)), preferring);
+    const withVip = { ...endpoint, ports, role: { ...NO_ROLE, wantsVip: true } } as const;
+    test.equal(toHex(encodeEndpoint(withVip)), `${toHex(published)}4000`);
+    test.strictSame(decodeEndpoint(encodeEndpoint(withVip)), withVip);
     const continued = { ...endpoint, ports, role, aliasRecords: 3 };
     test.equal(toHex(encodeEndpoint(continued)), `${toHex(serving)}03`);
     const started = { ...continued, startedMs: 300 };

@@ -274,3 +274,41 @@ void tap.test('overlayd.prefer applies unless it is invalid or only the image se
     { what: /"app4" is ignored: overlayd\.prefer="local" has an unknown value/ },
   ]);
 });
+
+void tap.test(
+  'only the given aliases of a container that wants virtual IPs precede its short ID',
+  async (t) => {
+    const directory = t.testdir();
+    const docker = fakeDocker(t);
+    const labels = { 'overlayd.endpoint': 'vip', 'com.docker.compose.service': 'web' };
+    // Before API 1.45, Docker lists the short ID and the host name among the aliases.
+    const cases: [hostname: string, aliases: string[], expected: string[]][] = [
+      ['box', ['app1', 'web', 'shop'], ['web', 'shop']],
+      ['shop', ['app2', 'web', 'shop'], ['web', 'shop']],
+      ['box', ['app3', 'web', '0123456789ab', 'box'], ['web']],
+      ['web', ['app4', 'web', '0123456789ab'], ['web']],
+    ];
+    for (const [index, [Hostname, Aliases]] of cases.entries()) {
+      const id = `c${index + 1}`;
+      addContainer(docker, directory, index + 1, labels, {});
+      docker.others.set(`/containers/${id}/json`, {
+        Image: `image${index + 1}`,
+        State: { Pid: 1 },
+        Config: { Hostname, Labels: labels },
+        NetworkSettings: {
+          SandboxKey: join(directory, id),
+          Networks: { lan: { NetworkID: 'n1', Aliases, DNSNames: [...Aliases, Hostname] } },
+        },
+      });
+    }
+    await docker.start();
+    const run = startRun(t, docker, directory);
+    await until('all are inspected', WAIT_MS, () => cases.every((_, index) => isInspected(run, index + 1)));
+
+    for (const [index, [, , expected]] of cases.entries()) {
+      const { aliases = [], role } = run.last(index + 1) ?? {};
+      t.strictSame(aliases.slice(0, aliases.indexOf(`c${index + 1}`)), expected);
+      t.equal(role?.wantsVip, true);
+    }
+  },
+);
