@@ -161,7 +161,7 @@ export async function buildProgram(
   );
   if (name !== undefined && name !== called) commands[0]?.alias(called!);
   // The program that "compose exec" runs may get the argument --version.
-  program.enablePositionalOptions(names.includes('compose'));
+  program.enablePositionalOptions(name === 'compose');
   for (const command of commands) program.addCommand(command);
   program.commandsGroup('Other:').helpCommand('help [verb...]', 'show help for a command, like --help');
   configure(program, context);

@@ -112,7 +112,8 @@ export function pathOf(words: readonly string[]): string {
 export function usageProblem(words: readonly string[], isMention: boolean): string | undefined {
   errorText = '';
   try {
-    program.parse(words, { from: 'user' });
+    // This program has all commands, whereas a real one is built for its first word.
+    program.enablePositionalOptions(words[0] === 'compose').parse(words, { from: 'user' });
     return undefined;
   } catch (error) {
     if (error instanceof OverlaydError) return error.message;
