@@ -2,13 +2,16 @@
  * Describes a file or a directory with everything below it, so that two machines can compare their copies.
  *
  * As in a bind mount, only the root's own symbolic link is followed. The functions throw the errors of the
- * file system.
+ * file system. Small files are read synchronously, which is several times faster.
  */
 import { createHash, hash } from 'node:crypto';
-import { createReadStream } from 'node:fs';
+import { createReadStream, lstatSync, readFileSync, readdirSync, statSync } from 'node:fs';
 import type { Stats } from 'node:fs';
-import { lstat, readdir, readlink, stat } from 'node:fs/promises';
+import { readlink, stat } from 'node:fs/promises';
 import { join } from 'node:path';
+import { setImmediate } from 'node:timers/promises';
+
+const SMALL_BYTES = 1024 * 1024;
 
 export interface Entry {
   /** From the root, whose own path is ".". */
@@ -34,14 +37,16 @@ export interface Found {
 }
 
 export async function* walk(root: string, path = '.'): AsyncGenerator<Found> {
-  const stats = await statsAt(root, path);
+  // The links to the hosts must be served meanwhile.
+  await setImmediate();
+  const stats = statsAt(root, path);
   yield { path, stats };
   if (!stats.isDirectory()) return;
-  for (const name of (await readdir(join(root, path))).sort()) yield* walk(root, join(path, name));
+  for (const name of readdirSync(join(root, path)).sort()) yield* walk(root, join(path, name));
 }
 
-export function statsAt(root: string, path: string): Promise<Stats> {
-  return path === '.' ? stat(root) : lstat(join(root, path));
+export function statsAt(root: string, path: string): Stats {
+  return path === '.' ? statSync(root) : lstatSync(join(root, path));
 }
 
 export function readTree(root: string): Promise<Tree> {
@@ -54,9 +59,11 @@ export async function readEntry(root: string, { path, stats }: Found): Promise<E
   if (stats.isSymbolicLink()) return { ...entry, kind: 'link', content: await readlink(join(root, path)) };
   if (!stats.isFile()) return { ...entry, kind: stats.isDirectory() ? 'directory' : 'special' };
 
+  const file = join(root, path);
+  const chunks = stats.size <= SMALL_BYTES ? [readFileSync(file)] : createReadStream(file);
   const digest = createHash('sha256');
   let sizeBytes = 0;
-  for await (const chunk of createReadStream(join(root, path)) as AsyncIterable<Buffer>) {
+  for await (const chunk of chunks as AsyncIterable<Buffer>) {
     digest.update(chunk);
     sizeBytes += chunk.length;
   }

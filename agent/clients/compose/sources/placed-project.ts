@@ -11,6 +11,7 @@ import type { PlacedService } from '../placement.ts';
 import type { ComposeProgram } from '../program.ts';
 import { FILE_KEYS, parseProject } from '../project.ts';
 import type { Project } from '../project.ts';
+import { variablesProbe, withFileFacts } from './file-facts.ts';
 import { readWrittenHosts, withWrittenHosts } from './written-hosts.ts';
 import type { WrittenHosts } from './written-hosts.ts';
 
@@ -32,7 +33,7 @@ export interface PlacementRequest {
 /** A project whose files have been found, before the cluster is known. */
 export interface ProjectReader {
   readonly written: WrittenHosts;
-  /** The project without any `env_file` and `label_file`. */
+  /** The project without any `env_file` and `label_file`. Its relative paths are not resolved. */
   readonly outline: Project;
   /** Reads the project with the files of the services for which `hasFiles` holds. Throws OverlaydError. */
   place(known: readonly string[], hasFiles: (service: PlacedService) => boolean): Promise<PlacedProject>;
@@ -56,32 +57,35 @@ export async function readProject(
   // The services of all profiles need a host, because a later command may enable any profile. Profiles that
   // exclude each other may conflict, so Compose checks the project later, with the usual profiles.
   const { flags, variables } = reading(files, projectName, [STANDARD_INPUT]);
-  const read = (input: string): Promise<string> =>
+  const read = (input: string, more: readonly string[] = []): Promise<string> =>
     compose.config({
       flags: [...flags, '--profile', '*'],
-      configFlags: ['--no-consistency'],
+      configFlags: ['--no-consistency', ...more],
       variables,
       input,
     });
   const written = await readWrittenHosts(compose, read, files.sources);
 
-  const readWithout = async (keysOf: (service: string) => readonly string[]): Promise<Project> => {
+  const without = (keysOf: (service: string) => readonly string[]): string => {
     const entries = Array.from(written.services.keys(), (name) => {
       const resets = keysOf(name).map((key) => `${key}: !reset null`);
       return `${JSON.stringify(name)}: { ${resets.join(', ')} }`;
     });
-    return withWrittenHosts(parseProject(await read(`services: { ${entries.join(', ')} }\n`)), written);
+    return `services: { ${entries.join(', ')} }\n`;
   };
-  const outline = await readWithout(() => FILE_KEYS);
+  const parsed = (text: string): Project => withWrittenHosts(parseProject(text), written);
+  const withoutFiles = without(() => FILE_KEYS);
+  const outline = parsed(await read(withoutFiles, ['--no-path-resolution']));
 
   const place: ProjectReader['place'] = async (known, hasFiles) => {
     const services = placeServices(outline, known);
-    const project = await readWithout((name) => {
+    const input = without((name) => {
       const service = services.find((each) => each.name === name);
       if (service === undefined || !hasFiles(service)) return FILE_KEYS;
       // Compose needs the variables of a service only once its profile is enabled.
       return service.definition.profiles.length > 0 ? ['env_file'] : [];
     });
+    const project = withFileFacts(parsed(await read(input + variablesProbe(outline))), outline);
     return { project, services: placeServices(project, known) };
   };
   return { written, outline, place };

@@ -6,6 +6,7 @@
  */
 import { join, relative, resolve } from 'node:path';
 import { z } from 'zod';
+import { quoted } from '../../../platform/base/shell.ts';
 import { printable } from '../../../platform/cli/output.ts';
 import type { ProjectContainer } from '../../compose/engine/containers.ts';
 import { isWithin } from '../../compose/host-ties/shared-files.ts';
@@ -158,7 +159,7 @@ function choosePaths(binds: readonly Bind[], context: PlanContext): Map<Bind, st
     if (isForced || !survey.gone.includes(path) || isWithin(path, survey.store)) continue;
     throw filesError(
       `host ${store.host} had ${titleOf(key)} of service "${service}" in ${path}, but the directory above that path is missing`,
-      'Mount or restore that directory. To start again from the files of the project, deploy with --force.',
+      `Mount or restore that directory. To start again from the project's files, repeat this command with "--force ${quoted(service)}".`,
     );
   }
   return paths;

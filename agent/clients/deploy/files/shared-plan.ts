@@ -108,7 +108,7 @@ function check(
   if (local === undefined && isAbsent) throw missingSource(bind);
   if (local !== undefined && local.state !== 'read') {
     if (isAbsent) throw local.error;
-    if (isRefused) throw filesError(local.error.message, `${local.error.hint} ${keepAdvice(host)}`);
+    if (isRefused) throw filesError(local.error.message, `${local.error.hint} ${keepAdvice(bind, host)}`);
   }
   if (isRefused) throw conflictError(bind, path, conflicts, host);
   if (denied === undefined) return;
@@ -123,12 +123,12 @@ function conflictError(bind: Bind, root: string, conflicts: readonly string[], h
   const moved = conflicts.length === 1 ? join(root, conflicts[0]!) : root;
   return filesError(
     `${listed(paths, PATHS_SHOWN)} of service "${bind.service}" would overwrite or mix with what has been written on host ${host}`,
-    `${keepAdvice(host)} To replace that version, run "mv ${quoted(moved)} ${quoted(`${moved}.old`)}" on the host, and deploy again.`,
+    `${keepAdvice(bind, host)} To replace that version, run "mv ${quoted(moved)} ${quoted(`${moved}.old`)}" on the host, and deploy again.`,
   );
 }
 
-function keepAdvice(host: string): string {
-  return `To keep the version on host ${host}, deploy once with --force.`;
+function keepAdvice({ service }: Bind, host: string): string {
+  return `To keep the version on host ${host}, repeat this command once with "--force ${quoted(service)}".`;
 }
 
 function keptWarning({ key }: Bind, path: string, host: string): string {

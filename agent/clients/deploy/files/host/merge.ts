@@ -153,7 +153,7 @@ class HostEntries {
       if (parent.kind !== 'directory') return 'blocked';
     }
     try {
-      return await readEntry(this.#root, { path, stats: await statsAt(this.#root, path) });
+      return await readEntry(this.#root, { path, stats: statsAt(this.#root, path) });
     } catch (error) {
       return isMissing(error) ? undefined : 'unreadable';
     }

@@ -39,7 +39,7 @@ export async function chooseWatched(root: string, ownerUid: number, startedMs = 
 /** The signature is empty for a file that is missing or unreadable. */
 export async function currentSignature(root: string, path: string): Promise<string> {
   try {
-    return signatureOf(await readEntry(root, { path, stats: await statsAt(root, path) }));
+    return signatureOf(await readEntry(root, { path, stats: statsAt(root, path) }));
   } catch {
     return '';
   }
