@@ -47,7 +47,8 @@ deployTest('a deployment fails no request', async (t) => {
   await a.docker(...(await prepareImage('traefik', a.host.scratch)));
 
   const project = new DeployedProject(bed, 'shop');
-  const view = join(dirname(bed.hosts.daemon(0).socket), 'discovery');
+  const view = '/run/overlayd/discovery';
+  await bed.sh('a', `ln -sT ${join(dirname(bed.hosts.daemon(0).socket), 'discovery')} ${view}`);
   const proxies = {
     traefik: {
       image: IMAGES.traefik.name,

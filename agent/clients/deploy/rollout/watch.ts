@@ -89,7 +89,9 @@ function judgeService(
   // A container that was unhealthy before gets one more check, because its dependencies may have changed.
   if (health?.status === 'unhealthy' && health.checkedAt !== before.checkedAt)
     return { fault: 'is unhealthy' };
-  return { waits: health === undefined ? 'it must keep running' : `it is ${health.status}` };
+  if (health !== undefined && health.status !== 'healthy') return { waits: `it is ${health.status}` };
+  const cause = health === undefined ? 'it has no health check, so ' : '';
+  return { waits: `${cause}it must first run for ${humanDuration(facts.settings.monitorMs / 1000)}` };
 }
 
 async function failure(
