@@ -32,15 +32,18 @@ deployTest('the data of a deployed service', async (t) => {
   ];
   const volumes = (host: string): Promise<string> => bed.engine(host).docker('volume', 'ls', '-q');
 
+  // The project begins on one host, on Docker's bridge.
+  const onHost = new DeployedProject(bed, 'shop', { on: 'a' });
   save();
-  await project.deploy();
+  onHost.shell.save('compose.yaml', project.shell.read('compose.yaml'));
+  await onHost.shell.must('docker compose up -d');
   await project.exec('db', 'echo named >/data/row');
   await project.exec('store', 'echo anonymous >/store/row');
   const volumesOfA = await volumes('a');
 
-  await t.test('an update is in place, and keeps the volumes', async (sub) => {
-    save({ environment: { V: '2' } }, { environment: { V: '2' } });
-    sub.strictSame(await project.deploy(), ['recreate db a', 'recreate store a']);
+  await t.test('the change to the cluster is in place, and keeps the volumes', async (sub) => {
+    sub.strictSame(await project.deploy(), ['create shop', 'recreate db a', 'recreate store a']);
+    sub.equal(await project.exec('db', 'wget -Y off -qO- http://store/'), 'store');
     sub.strictSame(await rows(), ['named', 'anonymous']);
   });
 

@@ -5,6 +5,7 @@ import tap from 'tap';
 import type { Test } from 'tap';
 import { until } from '../../agent/clients/demo/process.ts';
 import { COMPOSE_2, NEWEST_COMPOSE, printed } from '../netns/support/commands/compose-shell.ts';
+import { findProgram } from '../programs.ts';
 import { DeployBed, deployTest } from './deploy-bed.ts';
 import { DeployedProject, checkedBy, server } from './deploy-project.ts';
 import { IMAGE, serving } from './engine.ts';
@@ -55,13 +56,23 @@ async function checkOrder(t: Test, project: DeployedProject): Promise<void> {
   t.strictSame(await project.containers(), []);
   t.notMatch(await project.bed.hosts.daemon(0).client('networks'), { stdout: /shop/ });
 
-  await shell.must(`overlayd deploy ${printed(unasked.stderr, /with (--\w+)/)}`);
+  const answering = (answer: string): string =>
+    `echo ${answer} | ${findProgram('script')} -qec 'overlayd deploy' /dev/null`;
+  t.match(await shell.run(answering('n')), { status: 1, stdout: /Deploy project shop\?[^]*cancelled/ });
+  t.strictSame(await project.containers(), []);
+
+  await shell.must(answering('y'));
   const first = await project.containers();
   t.strictSame(
     first.map(({ name }) => name),
     ['shop-db-1', 'shop-migrate-1', 'shop-web-1', 'shop-web-2'],
   );
-  t.match(JSON.parse((await shell.must('overlayd deploy -o json')).stdout), { changed: false });
+  t.match(
+    JSON.parse(
+      (await shell.must(`overlayd deploy -o json ${printed(unasked.stderr, /with (--\w+)/)}`)).stdout,
+    ),
+    { changed: false },
+  );
   t.match(await shell.run('overlayd deploy --dry-run'), { status: 0, stdout: 'Project shop is up to date.' });
   t.strictSame(await project.containers(), first, 'a repetition changes nothing');
 
@@ -153,6 +164,36 @@ async function checkRefusals(t: Test, project: DeployedProject): Promise<void> {
   t.strictSame(await project.deploy(), ['replace web a']);
 }
 
+async function checkPace(t: Test, project: DeployedProject): Promise<void> {
+  const hook = { command: ['wget', '-Y', 'off', '-qO-', 'http://log/cgi-bin/add?stop'] };
+  const save = (version: string, more: object = {}): void =>
+    project.save({
+      log: shop('')['db'],
+      web: server(version, ['b'], { scale: 3, pre_stop: [hook], ...more }),
+    });
+  save('v1');
+  await project.deploy();
+
+  save('v2', { deploy: { update_config: { parallelism: 2 } } });
+  const { stderr } = await project.attempt('web');
+  t.strictSame(stderr.match(/^(?:starting|removing) .*/gm), [
+    'starting paced-web-4, paced-web-5 on b',
+    'removing paced-web-1, paced-web-2 on b',
+    'starting paced-web-6 on b',
+    'removing paced-web-3 on b',
+  ]);
+  t.equal(await project.exec('log', 'busybox xargs </www/runs'), 'stop stop stop', 'the hooks have run');
+
+  await project.bed.shell({ on: 'b' }).must('overlayd services drain paced-web-4 --force');
+  t.strictSame(await project.deploy('web'), ['resume web b']);
+  t.strictSame(await project.deploy('web'), []);
+
+  const before = await project.containers();
+  save('v3', { healthcheck: { test: 'exit 1', start_period: '1h' } });
+  t.match(await project.attempt('--timeout 2s web'), { status: 1, stderr: 'is not ready after 2s' });
+  t.strictSame(await project.containers(), before);
+}
+
 async function checkPull(t: Test, project: DeployedProject): Promise<void> {
   const a = project.bed.engine('a');
   const config = join(a.host.scratch, 'registry.json');
@@ -228,6 +269,7 @@ deployTest('overlayd deploy', async (t) => {
     ['the plan, and a migration', checkOrder, new DeployedProject(bed, 'shop', { compose: COMPOSE_2 })],
     ['services that are recreated in place', checkInPlace, new DeployedProject(bed, 'ports')],
     ['a refusal comes before every change', checkRefusals, new DeployedProject(bed, 'checks')],
+    ['several containers of one host', checkPace, new DeployedProject(bed, 'paced')],
     ['an image from a registry', checkPull, new DeployedProject(bed, 'pulled')],
   ] as const;
   for (const [title, check, project] of checks) {

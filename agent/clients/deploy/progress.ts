@@ -8,8 +8,8 @@ const SILENCE_MAX_MS = 15_000;
 
 export interface Progress {
   say(text: string): void;
-  /** Follows a step that may take long. A step that ends within seconds prints nothing. */
-  follow(subject: string): LongStep;
+  /** Follows a step that may take long. It prints nothing during its first seconds, or during `quietMs`. */
+  follow(subject: string, quietMs?: number): LongStep;
 }
 
 export interface LongStep extends Disposable {
@@ -19,13 +19,13 @@ export interface LongStep extends Disposable {
 
 export function progressOf({ err }: Pick<CliContext, 'err'>): Progress {
   const say = (text: string): void => err(`${printable(text)}\n`);
-  const follow = (subject: string): LongStep => {
+  const follow = (subject: string, quietMs = 0): LongStep => {
     const startMs = monotonicMs();
     let latest = '';
     let said = { news: undefined as string | undefined, atMs: startMs };
     const timer = setInterval(() => {
       const now = monotonicMs();
-      if (latest === said.news && now - said.atMs < SILENCE_MAX_MS) return;
+      if (now - startMs < quietMs || (latest === said.news && now - said.atMs < SILENCE_MAX_MS)) return;
       said = { news: latest, atMs: now };
       say(`${subject} (${humanDuration((now - startMs) / 1000)})${latest && `: ${latest}`}`);
     }, NEWS_MS);

@@ -2,6 +2,7 @@
 import { OverlaydError } from '../../../platform/base/errors.ts';
 import { printable } from '../../../platform/cli/output.ts';
 import { restartCondition } from '../../compose/swarm/settings.ts';
+import { containerReferences } from '../../compose/project.ts';
 import type { Project } from '../../compose/project.ts';
 import { CLOCK_ERROR_MS } from './steps.ts';
 import type { ServiceFacts, Step } from './steps.ts';
@@ -47,8 +48,9 @@ export function markRestarts(
   hosts: readonly TargetHost[],
 ): void {
   if (kind === 'job' || kind === 'watched') return;
+  const shared = containerReferences(service.definition).map(({ target }) => target);
   for (const [key, { restart }] of service.definition.depends_on) {
-    if (restart !== true) continue;
+    if (restart !== true && !shared.includes(key)) continue;
     const isRenewed = earlier.some((step) => step.service === key && RENEWING.includes(step.action));
     const times = hosts.flatMap((host) =>
       containersOf(key, host).map(({ createdMs }) => createdMs - host.link.clockOffsetMs),

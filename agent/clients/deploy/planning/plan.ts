@@ -40,7 +40,6 @@ export interface PlanRequest extends ComposeRequest {
   /** The services that the user has named. */
   readonly names: readonly string[];
   readonly profile?: readonly string[];
-  readonly dryRun?: true;
   readonly pull?: true;
   readonly force?: true;
   readonly removeOrphans?: true;
@@ -65,7 +64,7 @@ export async function makePlan(open: OpenProject, request: PlanRequest, progress
   const { names, projectName, profile = [] } = request;
   const { cluster, entry } = open;
   const { project, services } = await open.placed();
-  const { candidates, profiles } = await selectServices(open, services, names, {
+  const { named, candidates, profiles } = await selectServices(open, services, names, {
     projectName,
     profiles: profile,
   });
@@ -84,14 +83,8 @@ export async function makePlan(open: OpenProject, request: PlanRequest, progress
   refuseObstacles(project, { ...deployment, services: candidates });
   const settingWarnings = checkUpdateSettings(candidates);
 
-  const named = candidates.filter((each) => names.length === 0 || names.includes(each.name));
   const placed = withNeeded(named, candidates, deployment, []);
-  const survey = await surveyHosts(
-    open,
-    deployment,
-    { placed, related: candidates },
-    request.dryRun === true,
-  );
+  const survey = await surveyHosts(open, deployment, { placed, related: candidates });
   const selected = withNeeded(named, candidates, deployment, survey.hosts);
 
   const isForced = request.force === true;

@@ -5,11 +5,14 @@ import { printable } from '../../../platform/cli/output.ts';
 import { didYouMean } from '../../../platform/config/nearest.ts';
 import { reading } from '../../compose/files.ts';
 import type { PlacedService } from '../../compose/placement.ts';
+import { containerReferences } from '../../compose/project.ts';
 import type { ComposeChoices } from '../host-compose.ts';
 import type { OpenProject } from '../open-project.ts';
 
 export interface Selection {
-  /** The services that are named or enabled, with all their dependencies. */
+  /** The services that the user means. They include each one that shares a container of a named service. */
+  readonly named: readonly PlacedService[];
+  /** The same with all their dependencies. */
   readonly candidates: readonly PlacedService[];
   /** The profiles that Compose needs for them. */
   readonly profiles: readonly string[];
@@ -29,11 +32,17 @@ export async function selectServices(
 
   const enabled = new Set(await enabledNames(project, services, choices));
   const isOn = (name: string): boolean => enabled.has(name) || names.includes(name);
-  const candidates = withDependencies(services, names.length > 0 ? names : [...enabled], isOn);
+  // The loop also visits the names that it adds.
+  const meant = new Set(names.length > 0 ? names : enabled);
+  for (const name of meant)
+    for (const other of services.filter((each) => enabled.has(each.name)))
+      if (containerReferences(other.definition).some(({ target }) => target === name)) meant.add(other.name);
+  const candidates = withDependencies(services, [...meant], isOn);
   // Compose ignores COMPOSE_PROFILES once it gets a flag, so the flags then cover all candidates.
   const isEnough = candidates.every(({ name }) => enabled.has(name));
   const more = isEnough ? [] : candidates.flatMap(({ definition }) => definition.profiles.slice(0, 1));
-  return { candidates, profiles: [...new Set([...choices.profiles, ...more])] };
+  const named = candidates.filter(({ name }) => meant.has(name));
+  return { named, candidates, profiles: [...new Set([...choices.profiles, ...more])] };
 }
 
 /** Throws OverlaydError. */

@@ -30,13 +30,13 @@ export interface Survey {
 
 /**
  * The hosts of `placed` must answer, and so must the live hosts on which a service of `related` is running.
- * Locks the project on each host, unless `isDryRun`. Throws OverlaydError.
+ * Locks the project on each host, also for a dry run, whose builds would change the images of another run.
+ * Throws OverlaydError.
  */
 export async function surveyHosts(
   project: OpenProject,
   deployment: Deployment,
   services: Readonly<Record<'placed' | 'related', readonly PlacedService[]>>,
-  isDryRun: boolean,
 ): Promise<Survey> {
   const placed = new Set(services.placed.flatMap(({ hosts }) => hosts));
   const running = new Set(
@@ -63,7 +63,7 @@ export async function surveyHosts(
     .sort((a, b) => naturalOrder(a.name, b.name));
 
   // Two commands take the locks in the same order, so one of them gets all.
-  if (!isDryRun) for (const link of links) await link.lock(project.name);
+  for (const link of links) await link.lock(project.name);
   const hosts = await settled(
     links.map(async (link) => ({ link, containers: await serviceContainers(link, project.name) })),
   );

@@ -25,6 +25,9 @@ import type { Progress } from '../progress.ts';
 /** Docker answers a request to stop only after the container's grace period. */
 const STOP_MAX_MS = 24 * 3_600_000;
 
+/** A step that has been announced needs no further word within this time. */
+const USUAL_MS = 10_000;
+
 export interface RolloutOptions {
   readonly progress: Progress;
   /** The longest wait for one container. */
@@ -141,7 +144,7 @@ export class ServiceOnHost {
     await removeContainers(this.host, containers, this.options.progress);
   }
 
-  /** As with Compose, a hook that fails is only reported if the container is to be stopped anyway. */
+  /** A hook that fails is only reported, because an old container must not stay beside a new one. */
   async #runStopHooks({ name, number }: ProjectContainer): Promise<void> {
     for (const hook of this.facts.service.definition.pre_stop ?? []) {
       const flags = [
@@ -177,7 +180,7 @@ export class ServiceOnHost {
   #up(verb: string, argumentsOf: (view: HostView) => Promise<string[]>): Promise<void> {
     const { name: host, queue, compose } = this.host;
     return queue.run(async () => {
-      using step = this.options.progress.follow(`Compose is working on ${this.#name} on ${host}`);
+      using step = this.options.progress.follow(`Compose is working on ${this.#name} on ${host}`, USUAL_MS);
       const words = ['up', ...(await argumentsOf(await this.#view()))];
       await compose.must(`${verb} service "${this.#name}"`, words, step.report);
     });
@@ -191,7 +194,7 @@ async function stopContainers(
 ): Promise<void> {
   const stop = async ({ id, name, status }: ProjectContainer): Promise<void> => {
     if (status === 'exited' || status === 'dead') return;
-    using _step = progress.follow(`waiting until ${name} on ${host.name} has stopped`);
+    using _step = progress.follow(`waiting until ${name} on ${host.name} has stopped`, USUAL_MS);
     await unlessMissing(host.link.docker.change('POST', `/containers/${id}/stop`, undefined, STOP_MAX_MS));
   };
   await Promise.all(containers.map(stop));
