@@ -84,6 +84,7 @@ export const servicesApi = {
   replacements: defineRoute({
     method: 'POST',
     path: '/v1/draining/replacements',
+    skipsWrites: true,
     summary: 'Find the backends that would replace containers, and wait until all live hosts know them',
     body: containersSchema,
     response: replacementsSchema,
@@ -106,6 +107,7 @@ export const servicesApi = {
   confirm: defineRoute({
     method: 'POST',
     path: '/v1/draining/confirm',
+    skipsWrites: true,
     summary: 'Wait until all live hosts know whether containers serve',
     body: containersSchema,
     response: confirmationSchema,
@@ -113,6 +115,7 @@ export const servicesApi = {
   connections: defineRoute({
     method: 'POST',
     path: '/v1/draining/connections',
+    skipsWrites: true,
     summary: 'Watch the inbound TCP connections of drained containers for the next five seconds',
     body: watchSchema,
     response: connectionsSchema,

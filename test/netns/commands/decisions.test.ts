@@ -21,6 +21,9 @@ const EXEMPT = {
   'POST /v1/previews/update/:name': 'changes nothing',
   'POST /v1/previews/publish/:name': 'changes nothing',
   'POST /v1/mesh-ports/claim': 'concerns only this host; occupied-ports.test.ts has its failed write',
+  'POST /v1/draining/replacements': 'changes nothing',
+  'POST /v1/draining/confirm': 'changes nothing',
+  'POST /v1/draining/connections': 'only resets connections',
   'POST /v1/cni': 'calls the attach API',
   'POST /v1/netavark': 'calls the attach API',
 };

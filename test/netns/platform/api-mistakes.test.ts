@@ -55,6 +55,7 @@ function bodiesFor(netns: string): Readonly<Record<string, object>> {
   return {
     '/v1/attachments': { runtime: 'test', network: 'blue', container: 'new', interface: 'eth0', netns },
     '/v1/cluster/join': { token: 'ovd1.A' },
+    '/v1/draining/connections': { containers: ['web'], resets: false },
     '/v1/identities/forget': { name: 'nope' },
     '/v1/keyring/add': { key: 'AAAA' },
     '/v1/networks': { name: 'green' },

@@ -34,6 +34,7 @@ import { configApi } from '../../../../agent/run/config-api.ts';
 import { mirrorApi } from '../../../../agent/runtimes/docker/mirror/api.ts';
 import { listingsApi } from '../../../../agent/inspect/listings/api.ts';
 import { Signal } from '../../../../agent/platform/base/signal.ts';
+import { servicesApi } from '../../../../agent/overlay/services/api.ts';
 import { ServicesFeature } from '../../../../agent/overlay/services/feature.ts';
 import { attachmentRoutes } from '../../../../agent/runtimes/attachments/api.ts';
 import { machineRoutes } from '../../../../agent/runtimes/manual/api.ts';
@@ -168,6 +169,12 @@ export function routesOf(view: FakeView, flows = fakeFlows([])): Route[] {
     route(definitionsApi.previewRemoval, () => ({ warnings: [] })),
     ...fdbRoutes({ entries: (network) => view.fdb(network) }, nameOf),
     ...services.routes,
+    route(servicesApi.localBackends, () => []),
+    route(servicesApi.replacements, ({ body }) => ({ ...body, unserved: [], unconfirmed: [] })),
+    route(servicesApi.drain, ({ body }) => body),
+    route(servicesApi.resume, ({ body }) => body),
+    route(servicesApi.confirm, () => ({ unconfirmed: [], hasProxies: false })),
+    route(servicesApi.connections, () => ({ open: 0, unobserved: [] })),
     route(mirrorApi.cleanUp, () => ({ removed: ['blue'], inUse: ['red'] })),
     route(listingsApi.containers, ({ query: { network } }) => ({
       rows: view.fdb(network && nameOf(network)),

@@ -46,6 +46,11 @@ const BODIES: Readonly<Record<string, object | string>> = {
   '/v1/service-ports/unpublish': MANY_PORTS,
   '/v1/services/overlay/join': { address: '10.42.0.9', as: 'vm' },
   '/v1/services/overlay/leave': { address: '10.42.0.9' },
+  '/v1/draining/replacements': { containers: [] },
+  '/v1/draining/start': { containers: [] },
+  '/v1/draining/undo': { containers: [] },
+  '/v1/draining/confirm': { containers: [] },
+  '/v1/draining/connections': { containers: [], resets: false },
   '/v1/cni': 'STATUS\0',
   '/v1/netavark': 'create\0',
   '/v1/attachments': {

@@ -40,6 +40,7 @@ void tap.test('help of every verb, examples first', async (t) => {
     ['networks', 'detach'],
     ['networks', 'rm'],
     ['services', 'inspect'],
+    ['services', 'drain'],
     ['policy', 'ls'],
     ['policy', 'suggest'],
     ['keyring', 'add'],

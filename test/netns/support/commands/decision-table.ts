@@ -277,6 +277,7 @@ const serviceHas =
     (await api.ask(servicesApi.list)).some((service) => service.name === name && has(service));
 
 const isPublished = serviceHas('web', ({ ports = [] }) => ports.length > 0);
+const isDraining = serviceHas('web', ({ members }) => members[0]?.state === 'draining');
 const PORTS = { ...named('web'), body: { ports: [{ protocol: 'tcp' as const, hostPort: 8080, port: 80 }] } };
 const MANY_PORTS = { body: { services: [{ network: 'blue', name: 'web', ports: PORTS.body.ports }] } };
 const MACHINE = { ...named('legacy'), body: { address: '10.42.1.2' } };
@@ -385,6 +386,18 @@ export const NETWORKS: readonly Decision[] = [
     route: portsApi.unpublishMany,
     run: (api) => api.ask(portsApi.unpublishMany, MANY_PORTS),
     holds: not(isPublished),
+  },
+  {
+    command: 'services drain',
+    route: servicesApi.drain,
+    run: (api) => api.ask(servicesApi.drain, { body: { containers: ['web'] } }),
+    holds: isDraining,
+  },
+  {
+    command: 'services drain --undo',
+    route: servicesApi.resume,
+    run: (api) => api.ask(servicesApi.resume, { body: { containers: ['web'] } }),
+    holds: not(isDraining),
   },
   {
     command: 'detach',
