@@ -19,7 +19,7 @@ services:
   db:
     <<: *common
     x-hosts: [a]
-    command: [sh, -c, 'mkdir -p /data/kept; exec httpd -f -h /data']
+    command: [sh, -c, 'exec httpd -f -h /data']
     healthcheck: { test: [CMD, sh, -c, 'exit 0'], interval: 1s }
     volumes: ['data:/data', '/cache', 'theirs:/theirs', '/run/bound:/bound']
   web:
@@ -120,7 +120,8 @@ async function testFollow(t: Test, bed: DeployBed, shell: DeployShell): Promise<
   await bed.engine('b').docker('start', name);
 }
 
-async function testDown(t: Test, bed: DeployBed, shell: DeployShell): Promise<void> {
+/** Returns the name of the anonymous volume that is left. */
+async function testDown(t: Test, bed: DeployBed, shell: DeployShell): Promise<string> {
   const volumes = async (): Promise<string[]> =>
     (await bed.engine('a').docker('volume', 'ls', '-q')).split('\n').sort();
   const before = await volumes();
@@ -135,33 +136,46 @@ async function testDown(t: Test, bed: DeployBed, shell: DeployShell): Promise<vo
   t.equal((await bed.engine('a').running()).length, 2, 'nothing was removed');
   await bed.startSshd('b');
 
-  // The hook succeeds only while the database on the other host is running.
-  const hook = `    pre_stop: [{ command: [sh, -c, 'sleep 1; wget -q -O- http://db/$$0', 'index.html'] }]`;
-  await bed.engine('a').docker('exec', 'shop-db-1', 'sh', '-c', 'echo page >/data/index.html');
-  shell.save('compose.yaml', project('[a]', hook.replace('index.html', 'missing')));
-  t.match(await shell.run('overlayd compose down'), {
-    status: 1,
-    stderr: /Compose cannot remove web on host/,
-  });
-  shell.save('compose.yaml', project('[a]', hook));
+  const hook = (script: string): string => `    pre_stop: [{ command: [sh, -c, '${script}'] }]`;
+  shell.save('compose.yaml', project('[a]', hook('until [ -d /tmp/go ]; do sleep 0.1; done; exit 1')));
+  const { process: first } = shell.spawn('overlayd compose down');
+  await until('the hooks run', WAIT_MS, () => first.log().includes('removing'));
+  t.match(await shell.run('overlayd deploy --yes'), { status: 1, stderr: /on host a, another command is/ });
+  for (const engine of bed.hosts.engines)
+    for (const { id } of await engine.running()) await engine.docker('exec', id, 'mkdir', '/tmp/go');
+  t.equal((await first.exited).status, 1);
+  t.match(first.log(), /Compose cannot remove web on host a/);
+
+  // This hook succeeds only while the database is running, also on the other host.
+  await bed.engine('a').docker('exec', 'shop-db-1', 'sh', '-c', 'echo page >/data/page; mkdir /cache/old');
+  shell.save('compose.yaml', project('[a]', hook('sleep 1; file=page; wget -q -O- http://db/$$file')));
   const { stdout, stderr } = await shell.must('overlayd compose down');
   t.equal(stdout, 'Removed 3 containers of project shop.\n');
   t.strictSame(await listing(shell, '-a'), []);
   t.strictSame(await volumes(), before);
-  t.ok(before.includes(printed(stderr, /anonymous volume (\w+) on host a keeps \/cache of shop-db-1/)));
   await bed.hosts.inDocker('shop');
+  return printed(stderr, /anonymous volume (\w+) on host a keeps \/cache of shop-db-1/);
 }
 
-async function testVolumes(t: Test, bed: DeployBed, shell: DeployShell): Promise<void> {
+async function testVolumes(t: Test, bed: DeployBed, shell: DeployShell, left: string): Promise<void> {
   const a = bed.engine('a');
   const before = (await a.docker('volume', 'ls', '-q')).split('\n');
   const old = `  old: { <<: *common, x-hosts: [a], command: [sleep, '3600'], networks: [own] }
 networks: { own: { driver: bridge } }`;
-  shell.save('compose.yaml', project('[b]', old));
+  const text = project('[b]', old)
+    .replace('theirs: {', `rescued: { external: true, name: '${left}' }\n  theirs: {`)
+    .replace("'/cache'", "'/cache', 'rescued:/rescued'");
+  shell.save('compose.yaml', text);
   await shell.must('overlayd deploy --yes');
-  await a.docker('exec', 'shop-db-1', 'sh', '-c', 'test -d /data/kept && mkdir /bound/kept');
+  await a.docker(
+    'exec',
+    'shop-db-1',
+    'sh',
+    '-c',
+    'test -f /data/page -a -d /rescued/old && mkdir /bound/kept',
+  );
 
-  shell.save('compose.yaml', project('[b]', old.replace('old:', 'new:')));
+  shell.save('compose.yaml', text.replace('  old:', '  new:'));
   await bed.hosts.stopDaemon(1);
   await untilDown(bed.hosts.daemon(0), bed.hosts.host(1));
   await until(
@@ -198,6 +212,7 @@ deployTest('the commands of a project cover all its hosts', async (t) => {
   await t.test('exec with Compose 2', (t) => testExec(t, onHost));
   await t.test('logs', (t) => testLogs(t, onHost));
   await t.test('logs --follow', (t) => testFollow(t, bed, outside));
-  await t.test('down', (t) => testDown(t, bed, outside));
-  await t.test('down --volumes, with a host that is down', (t) => testVolumes(t, bed, onHost));
+  let left = '';
+  await t.test('down', async (t) => void (left = await testDown(t, bed, outside)));
+  await t.test('down --volumes, with a host that is down', (t) => testVolumes(t, bed, onHost, left));
 });

@@ -149,8 +149,22 @@ async function testEnds(t: Test, bed: DeployBed, shell: DeployShell): Promise<vo
   await until('no process is left', WAIT_MS, isClean);
   t.equal((await shell.must('ls $TMPDIR')).stdout, '');
 
+  const cutLink = async (name: string): Promise<string> =>
+    bed.sh(name, `kill -KILL ${(await links(name)).replaceAll('\n', ' ')} || :`);
+  const { process: follower } = shell.spawn('overlayd compose logs -f');
+  const say = async (name: string, word: string): Promise<void> => {
+    await bed.engine(name).docker('exec', 'shop-web-1', 'sh', '-c', `echo ${word} >/proc/1/fd/1`);
+    await until(`${word} is shown`, WAIT_MS, () => follower.log().includes(`${name} shop-web-1 | ${word}`));
+  };
+  await say('b', 'before');
+  await cutLink('b');
+  await say('a', 'after');
+  await cutLink('a');
+  t.equal((await follower.exited).status, 1);
+  t.strictSame(follower.log().match(/(?<=logs are missing: lost the connection to host )\w/g), ['b', 'a']);
+
   const cut = await start();
-  await bed.sh('b', `kill -KILL ${(await links('b')).replaceAll('\n', ' ')}`);
+  await cutLink('b');
   t.equal((await cut.process.exited).status, 3);
   t.match(cut.process.log(), /lost the connection to host b/);
   await until('no process is left', WAIT_MS, isClean);
