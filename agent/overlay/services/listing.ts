@@ -73,8 +73,44 @@ export function hasBackends({ members }: Service): boolean {
   return members.length > 0;
 }
 
+/**
+ * Leaves out the rows that only repeat the backends of another row under a name that nobody has chosen for a
+ * service: Compose's name of a replica, and a container name that is a service because several hosts have it.
+ */
+export function withoutReplicaNames(rows: readonly Service[]): Service[] {
+  const keyOf = (network: string, { host, addresses }: ServiceBackend): string =>
+    [network, host, ...addresses].join(' ');
+  const rowsByBackend = new Map<string, Service[]>();
+  for (const row of rows)
+    for (const backend of row.members) rowsByBackend.getOrInsert(keyOf(row.network, backend), []).push(row);
+
+  return rows.filter((row) => {
+    const { network, name, ports, members } = row;
+    if (ports !== undefined || members.some(({ service }) => service === name)) return true;
+
+    const isShared = isSharedContainerName(row);
+    const replaces = (other: Service): boolean =>
+      isComposeNameOf(other.name, name) ||
+      (isShared && other.mode !== undefined && !isSharedContainerName(other));
+    return (
+      !hasBackends(row) || !members.every((each) => rowsByBackend.get(keyOf(network, each))!.some(replaces))
+    );
+  });
+}
+
+/** Whether a name is PROJECT-SERVICE-NUMBER. Compose 1 and podman-compose join the parts with underscores. */
+export function isComposeNameOf(service: string, name: string): boolean {
+  const [, stem = ''] = /^(.+)[-_]\d+$/.exec(name) ?? [];
+  return stem.endsWith(`-${service}`) || stem.endsWith(`_${service}`);
+}
+
+function isSharedContainerName({ name, mode, members }: Service): boolean {
+  return mode !== undefined && members.every(({ container }) => container.toLowerCase() === name);
+}
+
 function shown(endpoint: Winner, shared: SharedPorts | undefined): ServiceBackend {
   const { container, host, state, addresses, prefersSameHost } = backendOf(endpoint);
+  const service = endpoint.role?.isLabelled === true ? endpoint.aliases?.[0] : undefined;
   const ports = (endpoint.ports ?? [])
     .map(portsOf)
     .map((port) => ({ ...port, ...shared?.sharing(port, host) }));
@@ -84,6 +120,7 @@ function shown(endpoint: Winner, shared: SharedPorts | undefined): ServiceBacken
     alive: state !== 'gone',
     state,
     addresses: [...addresses],
+    ...(service !== undefined && { service }),
     ...(prefersSameHost && { prefer: SAME_HOST }),
     ports,
   };

@@ -34,6 +34,7 @@ const serviceBackendSchema = z.object({
     .describe(
       'Connections from clients on this host through the virtual IP; present only if a single name is requested',
     ),
+  service: z.string().optional().describe('The service that this backend declares, as with overlayd.service'),
   prefer: z.string().optional().describe('same-host if this backend declares that preference'),
   ports: z.array(servicePortsSchema).describe('The ports that the backend publishes on its host'),
 });
