@@ -38,6 +38,7 @@ import { servicesMetrics } from './metrics.ts';
 import type { NamesCache } from './names-cache.ts';
 import type { Service } from './schemas.ts';
 import { ServiceRows } from './service-rows.ts';
+import { UnhealthyReplicas } from './unhealthy-replicas.ts';
 
 export interface ServicesOptions extends Pick<
   KnownServicesOptions,
@@ -86,6 +87,14 @@ export class ServicesFeature implements Feature {
   readonly #options: ServicesOptions;
   readonly #rows: ServiceRows;
   readonly #known: KnownServices;
+  readonly #unhealthy = new UnhealthyReplicas(() => {
+    const { networks, cache } = this.#options;
+    return networks().map(({ name, vni }) => ({
+      name,
+      endpoints: cache.view.winners(vni),
+      services: this.of(vni),
+    }));
+  });
   readonly #task = new CoalescedTask(() => this.#update());
   readonly #unwatch: Unwatch;
   #pauseUntilMs = 0;
@@ -203,7 +212,11 @@ export class ServicesFeature implements Feature {
       const { services, spaces } = this.#known.namesOf(vni) ?? {};
       return services && spaces ? withoutAddress(name, [...services.values()], spaces) : [];
     });
-    return [...servicesFindings(this.#all()), ...limited(lacking)];
+    return [
+      ...servicesFindings(this.#all()),
+      ...this.#unhealthy.findings(monotonicMs()),
+      ...limited(lacking),
+    ];
   }
 
   limits(): Finding[] {
@@ -242,6 +255,7 @@ export class ServicesFeature implements Feature {
     const began = monotonicMs();
     this.#known.update();
     this.#known.noteOutages(this.#options.isDown);
+    this.#unhealthy.update(began);
     this.#shareAddresses();
     const now = monotonicMs();
     this.#pauseUntilMs = now + pauseAfterMs(now - began, PAUSE_FACTOR);

@@ -12,6 +12,7 @@ import { limited } from '../../platform/base/findings/finding.ts';
 import type { Finding } from '../../platform/base/findings/finding.ts';
 import { listed, listedHosts } from '../../platform/base/findings/limits.ts';
 import { recreation } from '../networks/subnets/route-overlaps.ts';
+import { isComposeNameOf } from './listing.ts';
 import { BACKENDS_MAX } from './service-rows.ts';
 import type { LeftOut } from './service-rows.ts';
 
@@ -29,7 +30,9 @@ export function servicesFindings(services: readonly NetworkService[]): Finding[]
 }
 
 function withoutHealthyBackend(services: readonly NetworkService[]): Finding[] {
-  const down = services.filter(({ service: { backends } }) => !backends.some(isServing));
+  const down = services.filter(
+    (each) => !each.service.backends.some(isServing) && !isReplicaName(each, services),
+  );
   return limited(
     down.map(({ network, service: { name, backends } }): Finding => {
       const service = `service "${name}" on network "${network}"`;
@@ -39,6 +42,21 @@ function withoutHealthyBackend(services: readonly NetworkService[]): Finding[] {
       const what = `${service} has no healthy backend: ${statesOf(backends)}`;
       return { check, severity: 'warn', what, ...adviceFor(name, backends) };
     }),
+  );
+}
+
+/** A name such as `shop-web-1` is a service only because the replicas of `web` on several hosts have it. */
+function isReplicaName(
+  { network, service: { name, backends } }: NetworkService,
+  all: readonly NetworkService[],
+): boolean {
+  const addressesOf = (some: Service['backends']): Set<string> =>
+    new Set(some.flatMap(({ addresses }) => addresses));
+  return all.some(
+    (other) =>
+      other.network === network &&
+      isComposeNameOf(other.service.name, name) &&
+      addressesOf(backends).isSubsetOf(addressesOf(other.service.backends)),
   );
 }
 

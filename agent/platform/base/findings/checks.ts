@@ -138,7 +138,10 @@ export const CHECKS = {
   ],
   seed: ['A host in the setting `join` is unreachable, or refuses this host.'],
   selinux: ["SELinux lacks overlayd's policy module.", 'installation.md#selinux'],
-  services: ['A service has no working backend, or exceeds a limit.', 'services.md'],
+  services: [
+    'A service has no working backend, has one that stays unhealthy, or exceeds a limit.',
+    'services.md',
+  ],
   session: ['Two hosts cannot exchange encrypted traffic.', 'encryption.md'],
   'state-dir': ['The state directory is not writable, or other users can access it.'],
   tap: ['The TAP of a network is missing, or was recreated.', 'macvlan.md'],
