@@ -168,7 +168,7 @@ export class Directory {
 
   /** The service with only those backends that a local container reaches. */
   reachedBy(
-    { network: { vni }, ips: [ip = ''] }: Endpoint,
+    { network: { vni }, ips: [ip = ''] }: Pick<Endpoint, 'network' | 'ips'>,
     service: Pick<Service, 'name'>,
   ): Pick<Service, 'name' | 'backends'> {
     const { chosen } = this.#options;

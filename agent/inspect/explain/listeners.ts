@@ -18,6 +18,12 @@ type Read = () => Promise<readonly Listener[] | undefined>;
 const LOOKS = 4;
 const LOOK_EVERY_MS = 100;
 
+/**
+ * Matches the remarks of this file, and that about a paused container. They arrive from other hosts as plain
+ * text, so their wording must not change.
+ */
+export const NOT_ACCEPTED = / listens on (TCP|UDP) port \d| is paused, so no program/;
+
 /** Returns undefined if the server seems healthy, or if its sockets cannot be read. */
 export async function listenerRemark(read: Read, destination: Destination): Promise<Remark | undefined> {
   const { name, ip, protocol, port } = destination;

@@ -61,10 +61,26 @@ export const legSchema = z.object({
     ),
 });
 
+const backendSchema = z.object({
+  container: z.string(),
+  host: z.string(),
+  address: z.string(),
+  state: z.string().describe('As in `overlayd services inspect`'),
+  result: z
+    .enum(['arrives', 'not-accepted', 'does-not-arrive', 'unused', 'unchecked'])
+    .describe(
+      'not-accepted: the packet arrives, but no program takes it; unused: the backend gets no connections in its state',
+    ),
+  detail: z.string().optional(),
+  fix: z.string().optional(),
+});
+
 export const explanationSchema = z.object({
   from: text.describe('The source address'),
   to: text.describe('The destination address'),
-  arrives: z.boolean(),
+  arrives: z
+    .boolean()
+    .describe('For a service and a port, false if one of the backends in use is not reached'),
   verdict: z
     .enum(['allow', 'deny'])
     .optional()
@@ -72,6 +88,12 @@ export const explanationSchema = z.object({
       'deny: network policy or the isolation of networks stops the packet. Absent if a fault stops it',
     ),
   legs: z.array(legSchema),
+  service: z
+    .object({ name: z.string(), backends: z.array(backendSchema) })
+    .optional()
+    .describe(
+      'The result for each backend, if the destination is a service and a port. `legs` lead to one of them',
+    ),
 });
 
 /** A frame that one host would send to the next host. `frame` is in hexadecimal. */
@@ -129,6 +151,7 @@ export type Cause = Pick<Leg, 'fix'> & { readonly cause: string; readonly detail
 export type Location = z.infer<typeof locationSchema>;
 export type HopResult = z.infer<typeof hopResultSchema>;
 export type Explanation = z.infer<typeof explanationSchema>;
+export type TriedBackend = z.infer<typeof backendSchema>;
 export type Arrival = z.infer<typeof arrivalSchema>;
 export type ExplainRequest = z.infer<typeof requestSchema>;
 export type ExplainResponse = z.infer<typeof responseSchema>;
