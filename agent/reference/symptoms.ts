@@ -216,14 +216,21 @@ export const SYMPTOMS: readonly Symptom[] = [
   {
     title: 'A service refuses connections',
     seen: 'Connections to a name that several containers share are refused, or reach only some of the containers.',
-    commands: [['overlayd services inspect web', 'what is the state of each backend?']],
+    commands: [
+      ['overlayd services inspect web', 'what is the state of each backend?'],
+      ['overlayd explain client web --port 80', 'does each backend listen on the port?'],
+    ],
     causes: [
+      [
+        'A backend listens on another port, so the others get its connections. `explain` names it.',
+        'Correct the configuration of that container, and recreate it.',
+      ],
       [
         'Unhealthy containers of Podman get connections, because overlayd cannot read their health.',
         'Run `systemctl enable --now podman.socket`.',
       ],
       [
-        'No backend is `running` or `healthy` (finding `services`).',
+        'A backend stays `unhealthy`, or none is `running` or `healthy` (finding `services`).',
         'Run `docker inspect` or `podman inspect` on the host of a backend to see why its health check fails.',
       ],
       [

@@ -36,7 +36,7 @@ export function waitCommand(): Command {
   ])
     .requiredOption(
       '--for <CONDITION>',
-      'ready, peers=N (at least N alive), mac=MAC, or service=NAME (a container of that name on any host is healthy, or runs without a health check)',
+      'ready, peers=N (at least N alive), mac=MAC, or service=NAME (a container of that name on any host is healthy, or runs without a health check; one replica is enough, even an old one during an update)',
       parseCondition,
     )
     .option('--network <NAME>', 'with service=NAME: only this network')
