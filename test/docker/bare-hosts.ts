@@ -96,6 +96,13 @@ export async function shell(host: SystemdHost, line: string): Promise<string> {
   return stdout;
 }
 
+/** Like `shell`, in a terminal, where the user answers a question with "y". The output has no such answer. */
+export async function terminal(host: SystemdHost, line: string): Promise<string> {
+  save(host, '.typed', line);
+  const script = `SHELL=/bin/sh NO_COLOR=1 script -qe -E never -c '. ${host.directory}/.typed' /dev/null`;
+  return (await shell(host, script)).replaceAll('\r', '');
+}
+
 /** The output of a command line that may fail, including its standard error. */
 export function outputOf(host: SystemdHost, line: string): Promise<string> {
   return shell(host, `{ ${line}; } 2>&1 || true`);

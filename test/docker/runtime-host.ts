@@ -25,6 +25,7 @@ type Runtime =
   | 'openssh'
   | 'wireguard'
   | 'dnsmasq'
+  | 'knot'
   | 'musl'
   | 'registry';
 

@@ -50,6 +50,7 @@ export const CACHED_PROGRAMS = [
     args: ['wireguard-go', 'wireguard-tools', 'dnsmasq-base'],
   },
   { name: 'dnsmasq', what: 'dnsmasq', script: 'unpack-packages.sh', args: ['dnsmasq-base'] },
+  { name: 'knot', what: 'Knot DNS', script: 'unpack-packages.sh', args: ['knot'] },
   { name: 'musl', what: 'musl', script: 'unpack-packages.sh', args: ['musl-dev'] },
   { name: 'cni-tools', what: 'cnitool', script: 'cni-tools.sh', args: [] },
   { name: 'kubernetes', what: 'Kubernetes', script: 'kubernetes.sh', args: [], newestFile: 'bin/kubeadm' },

@@ -3,7 +3,7 @@
  * Docker and OpenSSH. Two machines take turns at being the server. After each procedure the public port must
  * answer, the homes must reach each other, and new containers must get addresses that no other one has.
  */
-import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
+import { readFileSync, writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Test } from 'tap';
 import type { Host } from '../../agent/clients/demo/hosts.ts';
@@ -12,19 +12,17 @@ import type { Peer } from '../../agent/inspect/status/schemas.ts';
 import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
 import { findToken } from '../../agent/platform/config/token.ts';
 import { IMPORT_NGINX, bareHostStarter, bareHostsProblem, outputOf, shell } from '../docker/bare-hosts.ts';
+import { sshProblem, startSsh } from '../docker/bare-ssh.ts';
 import { DocumentedCommands } from '../docker/documented.ts';
-import { runtimeDirectory, runtimeProblem } from '../docker/runtime-host.ts';
 import { expectMatch } from '../match.ts';
 import { missing, rootTest } from '../netns/support/guard.ts';
 import { HOME_PROGRAMS, Home, addServer, makePublic, publicIpOf } from '../netns/support/cluster/homes.ts';
 import type { SystemdHost } from '../netns/support/hosts/systemd-host.ts';
 
 const PAGE = 'docs/guides/cluster.md';
-const PROBLEM =
-  bareHostsProblem() ?? missing([...HOME_PROGRAMS, 'curl', 'nginx']) ?? runtimeProblem('openssh');
+const PROBLEM = bareHostsProblem() ?? missing([...HOME_PROGRAMS, 'curl', 'nginx']) ?? sshProblem();
 const WAIT_MS = 180_000;
 const NEW_IP = '203.0.113.2';
-const TOOLS = runtimeDirectory('openssh');
 
 const ipOf = ({ host }: SystemdHost): string => publicIpOf(host);
 
@@ -156,41 +154,6 @@ class Cluster {
       async () => (await outputOf(this.homes[1], fromCabin)) === 'Hello',
     );
   }
-}
-
-/**
- * Lets root on every host log in to the servers. Each sshd ends with the systemd of its host.
- *
- * The login shell is sh, because bash would run this machine's .bashrc. If that is slow, the home's router
- * forgets the idle connection.
- */
-async function startSsh(hosts: readonly SystemdHost[], servers: readonly SystemdHost[]): Promise<void> {
-  const keys = join(hosts[0]!.directory, 'keys');
-  mkdirSync(keys);
-  await shell(
-    hosts[0]!,
-    `for name in host user; do ${TOOLS}/ssh-keygen -q -t ed25519 -N '' -f keys/$name; done`,
-  );
-  const read = (name: string): string => readFileSync(join(keys, name), 'utf8');
-  const files = {
-    id_ed25519: read('user'),
-    authorized_keys: read('user.pub'),
-    host_key: read('host'),
-    known_hosts: `* ${read('host.pub')}`,
-    config: '',
-  };
-  for (const host of hosts) {
-    await shell(host, 'rm -rf /root/.ssh && mkdir -m 700 /root/.ssh');
-    for (const [name, text] of Object.entries(files))
-      writeFileSync(host.path(`/root/.ssh/${name}`), text, { mode: 0o600 });
-    writeFileSync(host.path('/usr/local/bin/ssh'), `#!/bin/sh\nexec ${TOOLS}/ssh "$@"\n`, { mode: 0o755 });
-  }
-  for (const server of servers)
-    await shell(
-      server,
-      `{ id sshd || useradd -r sshd; } && usermod -p '*' -s /bin/sh root && mkdir -p /run/sshd &&
-        ${TOOLS}/sshd -f /dev/null -h /root/.ssh/host_key -E /run/sshd.log`,
-    );
 }
 
 rootTest('the procedures of the guide keep a cluster with hosts at home working', PROBLEM, async (t) => {

@@ -1,6 +1,6 @@
 /**
  * Runs the commands and files of the guide "A reverse proxy for all hosts" as they are printed, and with them
- * examples/proxy. A third machine of the test bed is the DNS server and the client. It also stands in for
+ * examples/proxy. A third machine of the test bed is the DNS provider and the client. It also stands in for
  * Let's Encrypt, with Caddy's ACME server and a local root certificate.
  */
 import { copyFileSync, readFileSync } from 'node:fs';
@@ -17,28 +17,33 @@ import {
   save,
   shell,
   startBareHosts,
+  terminal,
   untilPrinted,
 } from '../docker/bare-hosts.ts';
 import type { HostName } from '../docker/bare-hosts.ts';
+import { prepareDeploying, sshProblem } from '../docker/bare-ssh.ts';
 import { DocumentedCommands } from '../docker/documented.ts';
 import { importImage, programsProblem } from '../docker/proxy-images.ts';
-import { dnsmasqProblem, startDnsmasq } from '../netns/support/overlay/dns-bed.ts';
+import { NEWEST_COMPOSE, composeProblem } from '../netns/support/commands/compose-shell.ts';
+import { nft } from '../netns/support/overlay/gateway-host.ts';
 import { missing, rootTest } from '../netns/support/guard.ts';
 import type { SystemdHost } from '../netns/support/hosts/systemd-host.ts';
 import { tokenIn } from '../netns/support/cluster/tokens.ts';
+import { dnsProviderProblem, startDnsProvider } from './dns-provider.ts';
 
 const PAGE = 'docs/guides/proxy.md';
 const WAIT_MS = 180_000;
 const SITE = 'app.example.org';
 const NAMES = ['a', 'b'] as const;
-const PROJECTS = { a: 'proxy', b: 'other' };
 /** With a fair choice between two replicas, one gets all these requests once in 500 billion runs. */
 const REQUESTS = 40;
 /** The commands that are repeated until they print what the page promises. */
 const PROMISED = new Map([
   [`https://${SITE}/`, /^Hello from (\w{12})\nHello from (?!\1)\w{12}\n$/],
-  ['query=app_ready', /^(?=.*"host":"a")(?=.*"host":"b")(?=.*"container":"\w+.app.1")(?=.*"service":"app")/],
-  ['services inspect', /\bhealthy[^]*\bhealthy/],
+  [
+    'query=app_ready',
+    /^(?=.*"host":"a")(?=.*"host":"b")(?=.*"container":"proxy-app-\d")(?=.*"service":"app")/,
+  ],
   ['http://127.0.0.1:8000/', /^on-b$/],
 ]);
 
@@ -47,14 +52,14 @@ type Hosts = Record<HostName, SystemdHost>;
 const read = (path: string): string => readFileSync(new URL(path, PROGRAM_ROOT), 'utf8');
 const section = (heading: string): DocumentedCommands => new DocumentedCommands(PAGE, heading);
 
-/** Each host has the files in a directory with another name, after which Compose names the project. */
-function saveInProject(hosts: Hosts, host: HostName, name: string, text: string): void {
-  save(hosts[host], join(PROJECTS[host], name), text);
+/** Only host a has the project. */
+function saveInProject({ a }: Hosts, name: string, text: string): void {
+  save(a, join('proxy', name), text);
 }
 
-function compose(hosts: Hosts, host: HostName, words: string): Promise<string> {
-  return shell(hosts[host], `cd ${PROJECTS[host]} && docker compose ${words}`);
-}
+const deploy = ({ a }: Hosts): Promise<string> => shell(a, 'cd proxy && overlayd deploy --yes');
+const containersOf = (service: string): string =>
+  `$(docker ps -q -f label=com.docker.compose.service=${service})`;
 
 /** The text in backquotes that contains `part`, in a sentence of the page. */
 function inlineCode(part: string): string {
@@ -68,9 +73,9 @@ async function type(t: Test, hosts: Hosts, commands: DocumentedCommands): Promis
   for (const [name, line] of commands.prompted()) {
     const host = hosts[name as HostName];
     const [, promised] = [...PROMISED].find(([part]) => line.includes(part)) ?? [];
-    const command = `export CURL_CA_BUNDLE=$PWD/root.crt no_proxy='*'; cd ${PROJECTS[name as HostName]}; ${line}`;
-    await (promised === undefined ? shell(host, command) : untilPrinted(host, command, promised));
-    if (line.includes('networks create')) await untilPrinted(hosts.b, 'docker network ls', / web +overlayd/);
+    const command = `export CURL_CA_BUNDLE=$PWD/root.crt no_proxy='*'; cd proxy; ${line}`;
+    if (promised === undefined) t.comment(await terminal(host, command));
+    else await untilPrinted(host, command, promised);
     t.pass(`${name}: ${line}`);
   }
 }
@@ -79,25 +84,48 @@ async function type(t: Test, hosts: Hosts, commands: DocumentedCommands): Promis
 class Outside {
   readonly machine: Host;
   readonly rootCertificate: string;
-  readonly #proxy: string;
+  readonly #hosts: Hosts;
 
-  constructor(proxy: Host) {
-    this.machine = proxy.testbed.addHost();
+  constructor(hosts: Hosts) {
+    this.machine = hosts.a.host.testbed.addHost();
     this.rootCertificate = rootCertificateOf(this.machine);
-    this.#proxy = proxy.ipv4;
+    this.#hosts = hosts;
   }
 
-  async startServers(): Promise<void> {
+  /** Returns the project's file .env. */
+  async startServers(): Promise<string> {
     const { ipv4 } = this.machine;
-    const records = [`--host-record=${SITE},${this.#proxy}`, `--host-record=${ACME_SERVER},${ipv4}`];
-    await startDnsmasq(this.machine, ipv4, records);
+    const addresses = { [SITE]: NAMES.map((name) => this.#hosts[name].host.ipv4), [ACME_SERVER]: [ipv4] };
+    const variables = await startDnsProvider(this.machine, addresses);
     await startAcmeServer(this.machine, ipv4);
+    return variables;
   }
 
   /** A command that prints one line: the page of the site, or the error. */
-  curl(scheme: string, port: number, path = '/'): string {
-    const flags = `-sS -m 30 --noproxy '*' --cacert ${this.rootCertificate} --resolve ${SITE}:${port}:${this.#proxy}`;
-    return `echo "page:" $(curl ${flags} ${scheme}://${SITE}:${port}${path} 2>&1)`;
+  curl(scheme: string, port: number, path = '/', via: HostName = 'a'): string {
+    return `echo "page:" $(curl ${this.#flags(port, via)} ${scheme}://${SITE}:${port}${path} 2>&1)`;
+  }
+
+  #flags(port: number, via: HostName): string {
+    const address = this.#hosts[via].host.ipv4;
+    return `-sS -m 30 --noproxy '*' --cacert ${this.rootCertificate} --resolve ${SITE}:${port}:${address}`;
+  }
+
+  /** Waits until the host presents a valid certificate, and returns its serial number. */
+  serialNumber(via: HostName): Promise<string> {
+    const curl = `curl ${this.#flags(443, via)} -w '%{certs}' https://${SITE}/`;
+    return until(`${via} has a valid certificate`, WAIT_MS, async () => {
+      const { status, stdout } = await this.machine.exec(['sh', '-c', curl], WAIT_MS);
+      return status === 0 && /^Serial Number:(.+)/m.exec(stdout)?.[1];
+    });
+  }
+
+  /** Waits until requests in a row get exactly these pages. */
+  async untilResponses(via: HostName, pages: readonly string[]): Promise<void> {
+    const curl = this.curl('https', 443, '/', via).replace('-m 30', '-m 3');
+    await until(`${via} responds with ${pages.join(' and ')}`, WAIT_MS, async () => {
+      return (await this.responses(curl)).join() === pages.toSorted().join();
+    });
   }
 
   /** The different responses to requests in a row. */
@@ -115,7 +143,8 @@ function pagesIn(output: string): string[] {
 }
 
 async function prepare(hosts: Hosts, outside: Outside): Promise<void> {
-  await outside.startServers();
+  saveInProject(hosts, '.env', await outside.startServers());
+  await prepareDeploying(hosts, NEWEST_COMPOSE);
   for (const host of Object.values(hosts)) {
     copyFileSync(outside.rootCertificate, join(host.directory, 'root.crt'));
     await shell(host, `rm -f /etc/resolv.conf && echo nameserver ${outside.machine.ipv4} >/etc/resolv.conf`);
@@ -125,21 +154,77 @@ async function prepare(hosts: Hosts, outside: Outside): Promise<void> {
   await shell(hosts.a, IMPORT_NGINX);
   for (const program of ['traefik', 'prometheus', 'caddy'] as const)
     await importImage(hosts.a, program, outside.rootCertificate);
+  await importImage(hosts.b, 'traefik', outside.rootCertificate);
 }
 
-async function checkUpdate(t: Test, hosts: Hosts, outside: Outside): Promise<void> {
-  const client = outside.machine.spawn([
-    'sh',
-    '-c',
-    `while sleep 0.05; do ${outside.curl('https', 443)}; done`,
-  ]);
-  const replicas = (): string[] => pagesIn(client.log()).filter((page) => page.startsWith('Hello from'));
-  await until('both replicas have responded', WAIT_MS, () => replicas().length === 2);
+/** The page of the host's replica. */
+async function pageOf(host: SystemdHost): Promise<string> {
+  return (await shell(host, `echo Hello from ${containersOf('app')}`)).trim();
+}
 
+const pagesOf = (hosts: Hosts): Promise<string[]> => Promise.all(NAMES.map((name) => pageOf(hosts[name])));
+
+/** Deploys `file`, which changes `service`, while a client sends requests to both hosts. */
+async function checkUpdate(
+  t: Test,
+  hosts: Hosts,
+  outside: Outside,
+  service: string,
+  file: string,
+): Promise<void> {
+  const ids = (): Promise<string[]> =>
+    Promise.all(NAMES.map((name) => shell(hosts[name], `echo ${containersOf(service)}`)));
+  const [idsBefore, pagesBefore] = [await ids(), await pagesOf(hosts)];
+  const requests = NAMES.map((via) => outside.curl('https', 443, '/', via)).join('; ');
+  const client = outside.machine.spawn(['sh', '-c', `while sleep 0.05; do ${requests}; done`]);
+  t.teardown(() => client.stop());
+  const untilSeen = (pages: readonly string[]): Promise<boolean> =>
+    until('both replicas have responded', WAIT_MS, () => pages.every((page) => client.log().includes(page)));
+  await untilSeen(pagesBefore);
+
+  saveInProject(hosts, 'compose.yaml', file);
   await type(t, hosts, section('Update the application'));
-  await until('both new replicas have responded', WAIT_MS, () => replicas().length === 4);
+  const pagesAfter = await pagesOf(hosts);
+  await untilSeen(pagesAfter);
   await client.stop();
-  t.strictSame(pagesIn(client.log()), replicas());
+  t.strictSame(
+    new Set(await ids()).intersection(new Set(idsBefore)),
+    new Set(),
+    `both hosts have a new ${service}`,
+  );
+  t.strictSame(pagesIn(client.log()), [...new Set([...pagesBefore, ...pagesAfter])].sort());
+}
+
+/**
+ * The ACME server's certificates last 12 hours. Traefik renews such a certificate at its next check, which it
+ * makes once a day and when it starts.
+ */
+async function checkLoss(t: Test, hosts: Hosts, outside: Outside, lost: HostName): Promise<void> {
+  const remaining = lost === 'a' ? 'b' : 'a';
+  const { namespace } = hosts[lost].host;
+  await nft(
+    namespace,
+    `table inet cut {
+      chain in { type filter hook prerouting priority -500; iifname eth0 drop; }
+      chain out { type filter hook postrouting priority 500; oifname eth0 drop; }
+    }`,
+  );
+  await untilPrinted(hosts[remaining], 'overlayd services inspect app', /^(?![^]*healthy[^]*healthy)/);
+  await outside.untilResponses(remaining, [await pageOf(hosts[remaining])]);
+  t.pass(`${remaining} serves the site alone`);
+
+  const before = await outside.serialNumber(remaining);
+  await shell(hosts[remaining], `${inlineCode('docker restart')} ${containersOf('traefik')}`);
+  await until(
+    'the certificate is renewed',
+    WAIT_MS,
+    async () => (await outside.serialNumber(remaining)) !== before,
+  );
+  t.pass(`${remaining} renews its certificate alone`);
+
+  await nft(namespace, 'delete table inet cut');
+  for (const via of NAMES) await outside.untilResponses(via, await pagesOf(hosts));
+  t.pass('both hosts use both replicas again');
 }
 
 /** Routes one path to a server on the network of host b, and another to a server behind a VPN's container. */
@@ -156,8 +241,8 @@ async function checkUnlisted(t: Test, hosts: Hosts, outside: Outside): Promise<v
     .replace('NAME', 'home')
     .replace('HOST:PORT', `${hosts.b.host.ipv4}:8123`);
   const override = { services: { traefik: { labels: [...route('home'), url] } } };
-  saveInProject(hosts, 'a', 'compose.override.yaml', JSON.stringify(override));
-  await compose(hosts, 'a', 'up -d traefik');
+  saveInProject(hosts, 'compose.override.yaml', JSON.stringify(override));
+  await deploy(hosts);
 
   const labels = [...route('shared'), 'traefik.http.services.shared.loadbalancer.server.port=8123'];
   const flags = labels.map((label) => `--label '${label}'`).join(' ');
@@ -215,7 +300,7 @@ async function startKeepAliveReplicas(hosts: Hosts): Promise<void> {
 
 /** The control is the page's Caddyfile with its connection pool, for plain HTTP on port 81. */
 async function checkRecipes(t: Test, hosts: Hosts, outside: Outside, caddyfile: string): Promise<void> {
-  saveInProject(hosts, 'a', 'control/Caddyfile', caddyfile.replace(SITE, ':81').replace('keepalive off', ''));
+  saveInProject(hosts, 'control/Caddyfile', caddyfile.replace(SITE, ':81').replace('keepalive off', ''));
   await shell(hosts.a, 'docker run -d --network web -p 81:81 -v "$PWD/proxy/control:/etc/caddy:ro" caddy');
   const recipes = Object.entries({ Caddy: outside.curl('https', 443), nginx: outside.curl('http', 8080) });
   const control = outside.curl('http', 81);
@@ -239,18 +324,21 @@ async function checkRecipes(t: Test, hosts: Hosts, outside: Outside, caddyfile: 
 
 const problem =
   bareHostsProblem() ??
-  missing(['curl', 'docker-compose', 'nginx']) ??
-  dnsmasqProblem() ??
+  missing(['curl', 'nft', 'nginx', 'script']) ??
+  composeProblem([NEWEST_COMPOSE]) ??
+  sshProblem() ??
+  dnsProviderProblem() ??
   programsProblem(['traefik', 'prometheus', 'caddy']);
 
 rootTest('a reverse proxy and Prometheus for the containers of two hosts', problem, async (t) => {
   t.setTimeout(1_800_000);
   const hosts = await startBareHosts(t);
-  const outside = new Outside(hosts.a.host);
+  const outside = new Outside(hosts);
   await prepare(hosts, outside);
   t.afterEach(async (sub) => {
     if (sub.passing()) return;
-    process.stderr.write(await outputOf(hosts.a, 'docker ps -aq | xargs -n 1 docker logs --tail 20'));
+    for (const name of NAMES)
+      process.stderr.write(await outputOf(hosts[name], 'docker ps -aq | xargs -n 1 docker logs --tail 20'));
   });
 
   await t.test('Traefik and Prometheus', async (sub) => {
@@ -258,12 +346,29 @@ rootTest('a reverse proxy and Prometheus for the containers of two hosts', probl
     for (const [index, name] of ['compose.yaml', 'prometheus.yml'].entries()) {
       const file = read(`examples/proxy/${name}`);
       sub.equal(commands.blocks('yaml')[index], file.replace(/^(#.*\n)*/, ''), `the page prints ${name}`);
-      for (const host of NAMES) saveInProject(hosts, host, name, file);
+      saveInProject(hosts, name, file);
     }
     await type(sub, hosts, commands);
+    const [ofA, ofB] = [await outside.serialNumber('a'), await outside.serialNumber('b')];
+    sub.not(ofA, ofB, 'each host has its own certificate');
+    sub.notMatch(await shell(hosts.a, `cd proxy && ${inlineCode('compose logs')} 2>&1`), 'ERR');
   });
 
-  await t.test('an update loses no request', (sub) => checkUpdate(sub, hosts, outside));
+  for (const lost of NAMES)
+    await t.test(`the site survives the loss of ${lost}`, (sub) => checkLoss(sub, hosts, outside, lost));
+
+  const example = read('examples/proxy/compose.yaml');
+  const updated = example.replace("expose: ['8000']", "$&\n    environment: { VERSION: '2' }");
+  await t.test('an update loses no request', (sub) => checkUpdate(sub, hosts, outside, 'app', updated));
+  await t.test('an update of Traefik loses no request', (sub) =>
+    checkUpdate(
+      sub,
+      hosts,
+      outside,
+      'traefik',
+      updated.replace(/^ +- --ping\n/m, '$&      - --log.level=INFO\n'),
+    ),
+  );
 
   await t.test('an update that changes and renames the router loses no request', async (sub) => {
     const router = inlineCode('traefik.http.routers.');
@@ -271,12 +376,11 @@ rootTest('a reverse proxy and Prometheus for the containers of two hosts', probl
       'traefik.http.middlewares.mark.headers.customresponseheaders.X-Mark=new',
       `${router}.middlewares=mark`,
     ];
-    const file = read('examples/proxy/compose.yaml').replace(
+    const file = example.replace(
       /^( +- )traefik\.http\.routers\.app\./m,
       [...labels, `${router}.`].map((label) => `$1${label}`).join('\n'),
     );
-    for (const host of NAMES) saveInProject(hosts, host, 'compose.yaml', file);
-    await checkUpdate(sub, hosts, outside);
+    await checkUpdate(sub, hosts, outside, 'app', file);
     await untilPrinted(
       hosts.b,
       `curl -sSI --noproxy '*' --cacert root.crt https://${SITE}/`,
@@ -289,10 +393,10 @@ rootTest('a reverse proxy and Prometheus for the containers of two hosts', probl
 
   await t.test('Caddy and nginx', async (sub) => {
     const commands = section('Caddy and nginx');
-    saveInProject(hosts, 'a', 'caddy/Caddyfile', commands.code('caddyfile'));
-    saveInProject(hosts, 'a', 'nginx/app.conf', commands.code('nginx'));
+    saveInProject(hosts, 'caddy/Caddyfile', commands.code('caddyfile'));
+    saveInProject(hosts, 'nginx/app.conf', commands.code('nginx'));
     // The proxies start while the service has no replica.
-    await Promise.all(NAMES.map((host) => compose(hosts, host, 'rm -sf app')));
+    await Promise.all(NAMES.map((host) => shell(hosts[host], `docker rm -f ${containersOf('app')}`)));
     await type(sub, hosts, commands);
     await untilPrinted(hosts.a, 'docker top nginx', /nginx: worker/);
     await startKeepAliveReplicas(hosts);
