@@ -5,6 +5,7 @@
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
+import { stripVTControlCharacters } from 'node:util';
 import type { Test } from 'tap';
 import { run, until } from '../../agent/clients/demo/process.ts';
 import { testbedProblem } from '../../agent/clients/demo/testbed.ts';
@@ -96,11 +97,20 @@ export async function shell(host: SystemdHost, line: string): Promise<string> {
   return stdout;
 }
 
-/** Like `shell`, in a terminal, where the user answers a question with "y". The output has no such answer. */
-export async function terminal(host: SystemdHost, line: string): Promise<string> {
+/** Types a command line in a terminal, where the user answers a question with "y". */
+export async function terminal(host: SystemdHost, line: string): Promise<{ status: number; output: string }> {
   save(host, '.typed', line);
-  const script = `SHELL=/bin/sh NO_COLOR=1 script -qe -E never -c '. ${host.directory}/.typed' /dev/null`;
-  return (await shell(host, script)).replaceAll('\r', '');
+  const script = `SHELL=/bin/sh NO_COLOR=1 script -qe -E never -c '. ./.typed' /dev/null; echo " $?"`;
+  const printed = stripVTControlCharacters(await shell(host, script)).replaceAll('\r', '');
+  const end = printed.lastIndexOf(' ');
+  return { status: Number(printed.slice(end)), output: printed.slice(0, end) };
+}
+
+/** Like `terminal`, for a command line that must succeed. */
+export async function typed(host: SystemdHost, line: string): Promise<string> {
+  const { status, output } = await terminal(host, line);
+  if (status !== 0) throw new Error(`${line}: ${output}`);
+  return output;
 }
 
 /** The output of a command line that may fail, including its standard error. */
@@ -132,13 +142,18 @@ export function save({ directory }: SystemdHost, name: string, text: string): vo
   writeFileSync(join(directory, name), text);
 }
 
-/** Each command comes with the output that the document shows below it. */
-export function promptedCommands(
-  document: string,
-): (readonly [host: HostName, line: string, shown: string])[] {
-  const text = readFileSync(new URL(document, PROGRAM_ROOT), 'utf8');
+type Command<Name> = readonly [host: Name, line: string, shown: string];
+
+/** Each command comes with the output that the text shows below it. */
+export function commandsIn(text: string): Command<string>[] {
   return Array.from(
-    text.matchAll(/^([ab])# (.*)\n([^]*?)^(?=[ab]# |```)/gm),
-    ([, name, line = '', shown = '']) => [name as HostName, line, shown],
+    text.matchAll(/^(\w+)[#$] (.*)\n([^]*?)^(?=\w+[#$] |```)/gm),
+    ([, name = '', line = '', shown = '']) => [name, line, shown],
   );
+}
+
+/** The commands of a document for the hosts a and b. */
+export function promptedCommands(document: string): Command<HostName>[] {
+  const commands = commandsIn(readFileSync(new URL(document, PROGRAM_ROOT), 'utf8'));
+  return commands.filter((command): command is Command<HostName> => ['a', 'b'].includes(command[0]));
 }

@@ -3,6 +3,7 @@ import { appendFileSync, mkdirSync, readFileSync, writeFileSync } from 'node:fs'
 import { join } from 'node:path';
 import type { SystemdHost } from '../netns/support/hosts/systemd-host.ts';
 import { shell } from './bare-hosts.ts';
+import type { HostName } from './bare-hosts.ts';
 import { runtimeDirectory, runtimeProblem } from './runtime-host.ts';
 
 const TOOLS = runtimeDirectory('openssh');
@@ -49,10 +50,11 @@ export async function startSsh(
 
 /** Makes "ssh b" work on host a, and gives only that host the program `compose` as Docker's plugin. */
 export async function prepareDeploying(
-  { a, b }: Readonly<Record<'a' | 'b', SystemdHost>>,
+  hosts: Readonly<Record<HostName, SystemdHost>>,
   compose: string,
 ): Promise<void> {
-  await startSsh([a, b], [a, b]);
+  const { a, b } = hosts;
+  await startSsh(Object.values(hosts), [a, b]);
   appendFileSync(a.path('/etc/hosts'), `${b.host.ipv4} b\n`);
   await installCompose(a, compose);
 }

@@ -1,6 +1,6 @@
 /**
  * `overlayd compose` and `overlayd wait --for service=NAME` on two Docker hosts, with the files and
- * commands of the guides. One host has Compose 2, and the other the newest Compose.
+ * commands that the guides of 0.8.0 had. One host has Compose 2, and the other the newest Compose.
  */
 import tap from 'tap';
 import type { Test } from 'tap';
@@ -16,17 +16,37 @@ import {
 } from '../netns/support/commands/compose-shell.ts';
 import { rootTest } from '../netns/support/guard.ts';
 import { withSoak } from '../soak.ts';
-import { DocumentedCommands } from './documented.ts';
 import { DriverHosts } from './driver-hosts.ts';
 import { DOCKER, IMAGE, engineProblem, serving } from './engine.ts';
 import type { Engine } from './engine.ts';
 
 tap.setTimeout(1_200_000);
 
-const GUIDE = 'docs/guides/compose.md';
 const WAIT_MS = 60_000;
 /** The imitation of PostgreSQL is healthy once this directory exists. */
 const READY = '/tmp/ready';
+
+const PROJECT = `name: shop
+x-hosts: [a]
+services:
+  db:
+    image: postgres
+    environment: { POSTGRES_PASSWORD: secret }
+    healthcheck: { test: [CMD, pg_isready, -h, localhost], interval: 1s }
+  web: { image: nginx, x-hosts: [a, b] }
+`;
+const STACK_FILE = `services:
+  db:
+    image: redis
+    restart: always
+    networks: [back]
+    deploy: { endpoint_mode: dnsrr, placement: { constraints: [node.hostname == a] } }
+  web: { image: nginx, restart: always, networks: [front, back], ports: ['8080:80'], x-hosts: [a, b] }
+  agent: { image: prom/node-exporter, restart: always, networks: [back], deploy: { mode: global } }
+networks:
+  front: { driver: overlay }
+  back: { driver: overlay, internal: true }
+`;
 
 interface Bed {
   readonly hosts: DriverHosts;
@@ -44,7 +64,7 @@ async function addImages(engine: Engine): Promise<void> {
   await engine.docker('rm', 'base');
 }
 
-/** The guides call the hosts a and b. */
+/** The files call the hosts a and b. */
 function saveOnBoth({ a, b }: Bed, name: string, text: string): void {
   const renamed = text.replaceAll(/(?:x-hosts|constraints): \[.*?\]/g, (list) =>
     list.replace(/\ba\b/, 'h1').replace(/\bb\b/, 'h2'),
@@ -52,15 +72,10 @@ function saveOnBoth({ a, b }: Bed, name: string, text: string): void {
   for (const shell of [a, b]) shell.save(name, renamed);
 }
 
-/** Types the commands of a section. A network must have reached both engines before Compose can use it. */
-async function follow(bed: Bed, section: DocumentedCommands): Promise<string> {
-  let messages = '';
-  for (const [host, line] of section.prompted()) {
-    messages += (await bed[host as 'a' | 'b'].must(line)).stderr;
-    const [, network] = /networks create (\S+)/.exec(line) ?? [];
-    if (network !== undefined) await untilDockerHas(bed, network);
-  }
-  return messages;
+/** A network must have reached both engines before Compose can use it. */
+async function createNetwork(bed: Bed, name: string, flags = ''): Promise<void> {
+  await bed.a.must(`overlayd networks create ${name} ${flags}`);
+  await untilDockerHas(bed, name);
 }
 
 async function untilDockerHas({ hosts }: Bed, network: string): Promise<void> {
@@ -89,20 +104,21 @@ async function untilPrints(shell: ComposeShell, line: string, expected: RegExp):
   );
 }
 
-async function checkGuide(t: Test, bed: Bed): Promise<void> {
+async function checkPlacement(t: Test, bed: Bed): Promise<void> {
   const { a, b } = bed;
-  const placing = new DocumentedCommands(GUIDE, 'Place the services');
-  const project = placing.code('yaml').replace('interval: 5s', 'interval: 1s');
-  saveOnBoth(bed, 'compose.yaml', project);
+  saveOnBoth(bed, 'compose.yaml', PROJECT);
   await a.must('overlayd compose');
   t.match(await a.run('docker compose up -d'), { status: 1 }, 'Compose needs the network');
   t.strictSame(await containers(bed), ['', ''], 'nothing has started');
-  await follow(bed, placing);
+  await createNetwork(bed, 'shop');
+  await onBoth(bed, 'overlayd compose && docker compose up -d');
   t.strictSame(await containers(bed), ['shop-db-1 shop-web-1', 'shop-web-1']);
 
   const shortWait = 'overlayd wait --for service=db --timeout 1s 2>&1';
   await untilPrints(b, shortWait, /"shop-db-1" on h1 is (starting|unhealthy)/);
-  const waiting = follow(bed, new DocumentedCommands(GUIDE, 'Wait for a service on another host'));
+  const waiting = b.must(
+    'overlayd wait --for service=db --network shop --timeout 2m && docker compose up -d',
+  );
   await a.must(`docker compose exec -T db mkdir ${READY}`);
   await waiting;
   t.match(await b.run('docker compose exec -T web wget -qO- http://db/'), { stdout: 'postgres' });
@@ -115,7 +131,7 @@ async function checkGuide(t: Test, bed: Bed): Promise<void> {
   t.notMatch((await b.run('overlayd doctor')).stdout, 'duplicate-name', 'the replicas are declared');
 
   // The database moves from a to b.
-  saveOnBoth(bed, 'compose.yaml', project.replace('x-hosts: [a]', 'x-hosts: [b]'));
+  saveOnBoth(bed, 'compose.yaml', PROJECT.replace('x-hosts: [a]', 'x-hosts: [b]'));
   t.match((await b.must('overlayd compose')).stderr, 'service "db" still runs on h1');
   await a.must(printed((await a.must('overlayd compose')).stderr, /still runs on h1.*"(docker .*?)"/));
   await b.must('docker compose up -d');
@@ -123,10 +139,9 @@ async function checkGuide(t: Test, bed: Bed): Promise<void> {
   await until('the warning ends', WAIT_MS, async () => (await a.must('overlayd compose')).stderr === '');
   await onBoth(bed, 'docker compose down');
 
-  const shipped = new DocumentedCommands(GUIDE, 'Place a file that you did not write');
   saveOnBoth(bed, 'compose.yaml', 'services: { db: { image: postgres }, web: { image: nginx } }');
-  saveOnBoth(bed, 'hosts.yaml', shipped.code('yaml'));
-  await follow(bed, shipped);
+  saveOnBoth(bed, 'hosts.yaml', 'x-hosts: [a]\nservices: { web: { x-hosts: [a, b] } }');
+  await a.must('overlayd compose -f compose.yaml -f hosts.yaml && docker compose up -d');
   t.strictSame(await containers(bed), ['shop-db-1 shop-web-1', '']);
   await b.must('overlayd wait --for service=DB --timeout 1m');
   t.pass('a host without a container on the network finds the service');
@@ -258,9 +273,12 @@ async function checkMeshPort(t: Test, bed: Bed): Promise<void> {
 
 async function checkStackFile(t: Test, bed: Bed): Promise<void> {
   const { hosts, b } = bed;
-  const section = new DocumentedCommands('docs/guides/migrating.md', 'Convert a stack file');
-  saveOnBoth(bed, 'compose.yaml', section.code('yaml'));
-  const messages = await follow(bed, section);
+  saveOnBoth(bed, 'compose.yaml', STACK_FILE);
+  const { stderr: messages } = await bed.a.must('overlayd compose -p shop');
+  await createNetwork(bed, 'shop_back', '--internal');
+  await createNetwork(bed, 'shop_front', '--opt mesh');
+  await bed.a.must('docker compose up -d');
+  await b.must('overlayd compose -p shop && docker compose up -d');
   t.match(messages, 'Create it: overlayd networks create shop_back --internal\n');
   t.match(messages, 'Create it: overlayd networks create shop_front\n');
   t.strictSame(await containers(bed), ['shop-agent-1 shop-db-1 shop-web-1', 'shop-agent-1 shop-web-1']);
@@ -329,13 +347,13 @@ for (const versions of withSoak([[NEWEST_COMPOSE, COMPOSE_2]], [[COMPOSE_2, NEWE
     }) as [ComposeShell, ComposeShell];
     const bed = { hosts, a, b };
 
-    await t.test('the guide', (t) => checkGuide(t, bed));
+    await t.test('services are placed, awaited and moved', (t) => checkPlacement(t, bed));
     await t.test("plain commands start only this host's services", (t) => checkPlainCommands(t, bed));
     await t.test('a host needs only what its own services use', (t) => checkOwnNeeds(t, bed));
     await t.test('the containers of a former override stay', (t) => checkFormerOverride(t, bed));
     await t.test('an image that declares a volume', (t) => checkImageVolume(t, bed));
     await t.test('replicas on one host with a fixed port', (t) => checkMeshPort(t, bed));
-    await t.test('the stack file of the migration guide', (t) => checkStackFile(t, bed));
+    await t.test('a stack file', (t) => checkStackFile(t, bed));
     await t.test('endpoint_mode', (t) => checkRoundRobin(t, bed));
     await t.test('the advice for Compose 1', (t) => checkComposeOne(t, bed));
     await t.test('a network that only Docker lacks', (t) => checkMissingCopy(t, bed));

@@ -13,10 +13,15 @@ import {
   bareHostsProblem,
   outputOf,
   promptedCommands,
+  save,
   shell,
   startBareHosts,
+  typed,
   untilPrinted,
 } from '../docker/bare-hosts.ts';
+import { prepareDeploying, sshProblem } from '../docker/bare-ssh.ts';
+import { DocumentedCommands } from '../docker/documented.ts';
+import { NEWEST_COMPOSE, composeProblem } from '../netns/support/commands/compose-shell.ts';
 import { missing, rootTest } from '../netns/support/guard.ts';
 import { WAIT_MS, tokenIn } from '../netns/support/cluster/tokens.ts';
 import { filesAndUnits, kernelObjects } from './leftovers.ts';
@@ -71,7 +76,10 @@ function printedIn(document: string, command: RegExp): string {
 
 rootTest(
   'an RPM, from its installation until it is erased',
-  bareHostsProblem() ?? missing(['dnf', 'rpmbuild']),
+  bareHostsProblem() ??
+    missing(['dnf', 'rpmbuild', 'script']) ??
+    composeProblem([NEWEST_COMPOSE]) ??
+    sshProblem(),
   async (t) => {
     const hosts = await startBareHosts(t, buildPackages);
     const { a, b } = hosts;
@@ -82,12 +90,17 @@ rootTest(
 
     await t.test("the README's first commands", async (sub) => {
       await Promise.all([a, b].map((host) => shell(host, SET_UP_DNF)));
+      await prepareDeploying(hosts, NEWEST_COMPOSE);
+      save(a, 'compose.yaml', new DocumentedCommands('README.md', 'Start').code('yaml'));
       let output = '';
       for (const [name, line] of promptedCommands('README.md')) {
-        const typed = line.replace(/apt install \S+/, () => install).replace('ovd1.…', () => tokenIn(output));
-        output = await shell(hosts[name], `exec 2>&1; ${typed}`);
+        const command = line
+          .replace(/apt install \S+/, () => install)
+          .replace('ovd1.…', () => tokenIn(output));
+        output = await typed(hosts[name], command);
       }
       sub.match(output, '3 packets received');
+      await shell(a, 'overlayd compose down');
       sub.match(await shell(b, 'rpm -q overlayd'), `overlayd-${VERSION}-1.`);
       sub.equal(await shell(b, 'rpm --verify overlayd'), '', 'running has changed no file');
       sub.equal(await shell(b, 'stat -c %a /etc/overlayd /etc/overlayd/overlayd.yaml'), '700\n600\n');
@@ -121,8 +134,8 @@ rootTest(
     });
 
     await t.test('the old daemon forwards during an upgrade', async (sub) => {
-      await shell(a, 'docker run -d --name client --network blue busybox sleep 1d');
-      await shell(b, 'docker run -d --name server --network blue busybox sleep 1d');
+      await shell(a, 'docker run -d --name client --network hello busybox sleep 1d');
+      await shell(b, 'docker run -d --name server --network hello busybox sleep 1d');
       await until('the server is reached', WAIT_MS, isReached);
       await shell(
         b,

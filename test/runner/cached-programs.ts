@@ -25,7 +25,7 @@ export const CACHED_PROGRAMS = [
     newestFile: 'unpacked/usr/lib/cni/dnsname',
   },
   { name: 'firewalld2', what: 'firewalld 2', script: 'firewalld2.sh', args: [] },
-  { name: 'debian13', what: 'Debian 13', script: 'debian13.sh', args: [] },
+  { name: 'debian13', what: 'Debian 13', script: 'debian13.sh', args: [], newestFile: 'root/usr/sbin/sshd' },
   { name: 'debian13-guest', what: 'Debian 13 with its kernel', script: 'debian13.sh', args: ['--guest'] },
   { name: 'npm-versions', what: 'npm 11 and 12', script: 'npm.sh', args: ['11', '12'] },
   { name: 'sudo', what: 'sudo', script: 'unpack-packages.sh', args: ['sudo'] },

@@ -3,8 +3,9 @@
 #
 # Nothing is installed on this machine. The system has systemd and Docker.
 #
-# By default, it is meant to run on this machine's kernel. The packages of the firewalls and of NetworkManager
-# are only in its apt cache, so that each host can install its own choice without a network.
+# By default, it is meant to run on this machine's kernel, and also has sshd and Compose. The packages of the
+# firewalls and of NetworkManager are only in its apt cache, so that each host can install its own choice
+# without a network.
 #
 # With --guest, it has its own kernel, udev and AppArmor instead. Such a system must run only in a virtual
 # machine, because it loads AppArmor's profiles into the kernel at boot.
@@ -14,7 +15,8 @@ if [ "$1" = --guest ]; then
   # Without /sys, the scripts of the packages find no AppArmor in this machine's kernel, and load no profile.
   options=(--include=linux-image-cloud-amd64,udev,kmod,e2fsprogs,apparmor --skip=chroot/mount/sys)
 else
-  options=(--customize-hook='APT_CONFIG=$MMDEBSTRAP_APT_CONFIG apt-get -qq install --download-only ufw firewalld network-manager')
+  options=(--include=openssh-server,docker-compose)
+  options+=(--customize-hook='APT_CONFIG=$MMDEBSTRAP_APT_CONFIG apt-get -qq install --download-only ufw firewalld network-manager')
 fi
 "$(dirname "$0")/unpack-packages.sh" mmdebstrap "$directory/tools"
 

@@ -11,7 +11,7 @@ import { json } from 'node:stream/consumers';
 const [, , knotc = '', config = '', zone = ''] = process.argv;
 
 function control(command: string, ...words: readonly string[]): void {
-  execFileSync(knotc, ['--config', config, command, '--', zone, ...words]);
+  execFileSync(knotc, ['--config', config, command, zone, ...words]);
 }
 
 function change(path: string | undefined, { fqdn, value }: Record<'fqdn' | 'value', string>): void {
@@ -26,4 +26,4 @@ createServer((request, response) => {
     change(request.url, record as Record<'fqdn' | 'value', string>);
     response.end();
   });
-}).listen(80, () => process.stdout.write('listening\n'));
+}).listen(8053, () => process.stdout.write('listening\n'));

@@ -1,4 +1,4 @@
-/** A stand-in for a DNS provider: Knot DNS, and an API for ACME's DNS challenge on port 80. */
+/** A stand-in for a DNS provider: Knot DNS, and an API for ACME's DNS challenge on port 8053. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import { fileURLToPath } from 'node:url';
@@ -50,5 +50,5 @@ zone:
     if (!server.running || !api.running) throw new Error(server.log() + api.log());
     return server.log().includes('server started') && api.log().includes('listening');
   });
-  return `DNS_PROVIDER=httpreq\nHTTPREQ_ENDPOINT=http://${ipv4}\n`;
+  return `DNS_PROVIDER=httpreq\nHTTPREQ_ENDPOINT=http://${ipv4}:8053\n`;
 }

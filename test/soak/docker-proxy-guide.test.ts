@@ -17,7 +17,7 @@ import {
   save,
   shell,
   startBareHosts,
-  terminal,
+  typed,
   untilPrinted,
 } from '../docker/bare-hosts.ts';
 import type { HostName } from '../docker/bare-hosts.ts';
@@ -74,7 +74,7 @@ async function type(t: Test, hosts: Hosts, commands: DocumentedCommands): Promis
     const host = hosts[name as HostName];
     const [, promised] = [...PROMISED].find(([part]) => line.includes(part)) ?? [];
     const command = `export CURL_CA_BUNDLE=$PWD/root.crt no_proxy='*'; cd proxy; ${line}`;
-    if (promised === undefined) t.comment(await terminal(host, command));
+    if (promised === undefined) t.comment(await typed(host, command));
     else await untilPrinted(host, command, promised);
     t.pass(`${name}: ${line}`);
   }

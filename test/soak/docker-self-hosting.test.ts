@@ -30,12 +30,46 @@ import { Visitor } from './visitor.ts';
 const DIRECTORIES = { server: 'proxy', vps: 'blog', home: 'myblog' } as const;
 const APP_HOSTS = ['vps', 'home'] as const;
 /** The prompts of the guides that are not the names of this test's hosts. */
-const PROMPTS: Readonly<Record<string, HostName>> = { cabin: 'vps', a: 'home', b: 'vps' };
+const PROMPTS: Readonly<Record<string, HostName>> = { cabin: 'vps' };
 const NETWORKS = ['web', 'nas', 'backend'];
 const NAS_URL = 'http://192.168.1.20:5000';
 const HOME_IN_LAN = '192.168.1.10';
+const PROXY_GUIDE = readFileSync(new URL('docs/guides/proxy.md', PROGRAM_ROOT), 'utf8');
+const TLS_CHALLENGE = /--\S+tlschallenge=true/.exec(PROXY_GUIDE)![0];
 
-/** The server adds this file to examples/proxy. The middleware's header shows that Traefik has applied it. */
+/** Each host starts its own services of this file with Compose. The only Traefik needs no DNS challenge. */
+const PROJECT = `services:
+  traefik:
+    image: traefik:v3.7
+    restart: unless-stopped
+    command:
+      - --providers.docker.endpoint=unix:///view/docker.sock
+      - --providers.docker.exposedbydefault=false
+      - --entrypoints.https.address=:443
+      - --entrypoints.https.http.tls.certresolver=letsencrypt
+      - ${TLS_CHALLENGE}
+      - --certificatesresolvers.letsencrypt.acme.storage=/acme/acme.json
+    ports: ['443:443']
+    volumes: ['/run/overlayd/discovery/web:/view:ro', 'acme:/acme']
+  app:
+    image: busybox
+    restart: unless-stopped
+    command: >
+      sh -c 'mkdir -p /www; echo "Hello from $$HOSTNAME" >/www/index.html;
+      trap "sleep 15" TERM; httpd -f -p 8000 -h /www & wait'
+    stop_grace_period: 20s
+    healthcheck: { test: [CMD, wget, -qO-, 'http://127.0.0.1:8000/'], interval: 5s }
+    labels:
+      - overlayd.service=app
+      - traefik.enable=true
+      - traefik.http.routers.app.rule=Host(\`${APP_SITE}\`)
+      - traefik.http.services.app.loadbalancer.server.port=8000
+networks:
+  default: { name: web, external: true }
+volumes:
+  acme: {}
+`;
+/** The server adds this file. The middleware's header shows that Traefik has applied it. */
 const PROXY_OVERRIDE = `services:
   traefik:
     networks: [default, nas]
@@ -118,10 +152,9 @@ async function createCluster(t: Test, hosts: Hosts): Promise<void> {
 }
 
 async function startProjects(hosts: Hosts): Promise<void> {
-  const example = readFileSync(new URL('examples/proxy/compose.yaml', PROGRAM_ROOT), 'utf8');
   for (const [name, directory] of Object.entries(DIRECTORIES)) {
     const host = hosts[name as HostName];
-    save(host, `${directory}/compose.yaml`, example);
+    save(host, `${directory}/compose.yaml`, PROJECT);
     save(host, `${directory}/compose.override.yaml`, name === 'server' ? PROXY_OVERRIDE : APP_OVERRIDE);
     await untilDockerHas(host, 'web');
   }
@@ -212,14 +245,12 @@ async function checkConfinedJob(t: Test, { hosts, client }: SelfHostingBed): Pro
   }
 }
 
-/** The commands of the proxy guide. `services inspect` lists each replica on both of its networks. */
+/** `services inspect` lists each replica on both of its networks. */
 async function updateApplication(hosts: Hosts, visitor: Visitor): Promise<void> {
-  const section = new DocumentedCommands('docs/guides/proxy.md', 'Update the application');
-  for (const [prompt, line] of section.prompted()) {
-    const name = PROMPTS[prompt]!;
-    if (line.includes('services inspect'))
-      await untilPrinted(hosts[name], line, new RegExp(` ${name} +healthy [^]* ${name} +healthy `));
-    else await shell(hosts[name], inProject(name, line));
+  for (const name of APP_HOSTS) {
+    await shell(hosts[name], inProject(name, 'docker compose up -d --force-recreate app'));
+    const healthy = new RegExp(` ${name} +healthy [^]* ${name} +healthy `);
+    await untilPrinted(hosts[name], 'overlayd services inspect app', healthy);
   }
   await untilBothRespond(hosts, visitor);
 }

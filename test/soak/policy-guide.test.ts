@@ -8,6 +8,8 @@ import { join } from 'node:path';
 import { stringify } from 'yaml';
 import { until } from '../../agent/clients/demo/process.ts';
 import { bareHostsProblem, promptedCommands, shell, startBareHosts } from '../docker/bare-hosts.ts';
+import { prepareDeploying, sshProblem } from '../docker/bare-ssh.ts';
+import { NEWEST_COMPOSE, composeProblem } from '../netns/support/commands/compose-shell.ts';
 import { missing, rootTest } from '../netns/support/guard.ts';
 import { browserFor } from '../netns/support/inspect/pages.ts';
 import { tokenIn } from '../netns/support/cluster/tokens.ts';
@@ -42,33 +44,28 @@ function service(port: number | undefined, ...peers: readonly string[]): object 
 }
 
 const APPLICATION = {
+  name: 'shop',
+  'x-hosts': ['b'],
   services: {
-    web: { ...service(80, 'api:3000'), ports: ['8080:80'], labels: ['overlayd.service=web'] },
+    web: { ...service(80, 'api:3000'), ports: ['8080:80'], 'x-hosts': ['a', 'b'] },
     api: service(3000, 'db:5432', 'cache:6379'),
-    db: service(5432),
+    db: { ...service(5432), 'x-hosts': ['a'] },
     cache: service(6379),
     writer: service(undefined, 'cache:6379'),
   },
-  networks: { default: { name: 'shop', external: true } },
 };
 
 rootTest(
   'from an open network to the mode deny',
-  bareHostsProblem() ?? missing(['chromium', 'curl', 'docker-compose']),
+  bareHostsProblem() ?? missing(['chromium', 'curl']) ?? composeProblem([NEWEST_COMPOSE]) ?? sshProblem(),
   async (t) => {
     const hosts = await startBareHosts(t);
     const { a, b } = hosts;
-    for (const host of [a, b]) {
-      writeFileSync(join(host.directory, 'compose.yaml'), stringify(APPLICATION));
-      writeFileSync(join(host.directory, '.env'), 'COMPOSE_PROJECT_NAME=shop\n');
-      await shell(host, 'apt install ./overlayd_*.deb');
-    }
+    await prepareDeploying(hosts, NEWEST_COMPOSE);
+    writeFileSync(join(a.directory, 'compose.yaml'), stringify(APPLICATION));
+    for (const host of [a, b]) await shell(host, 'apt install ./overlayd_*.deb');
     await shell(b, `overlayd join ${tokenIn(await shell(a, 'overlayd init'))}`);
-    await shell(a, 'overlayd networks create shop && docker compose up -d web db');
-    await until('b has the network', SETTLE_MS, async () =>
-      (await shell(b, 'docker network ls')).includes('shop'),
-    );
-    await shell(b, 'docker compose up -d web api cache writer');
+    await shell(a, 'overlayd deploy --yes');
     const visitor = a.host.testbed.addHost();
     const visit = ['curl', '-sS', '-m', '5', `http://${a.host.ipv4}:8080/`];
     visitor.spawn(['sh', '-c', `for i in $(seq 1200); do ${visit.join(' ')}; sleep 1; done`]);
@@ -107,8 +104,8 @@ rootTest(
     t.equal(await started(), before, 'no container was recreated or restarted');
 
     const intrusion =
-      'docker compose exec -T writer busybox timeout 4 wget -qO- http://db:5432/ || echo blocked';
-    t.match(await shell(b, intrusion), 'blocked', 'a connection without a rule does not open');
+      'overlayd compose exec -T writer busybox timeout 4 wget -qO- http://db:5432/ || echo blocked';
+    t.match(await shell(a, intrusion), 'blocked', 'a connection without a rule does not open');
     t.match((await visitor.exec(visit)).stdout, 'ok', 'the published port answers');
     t.match(
       await logs(enforcedAt),

@@ -1,7 +1,7 @@
 /**
- * Types the README's commands on two hosts that boot Debian 13 with its own systemd and Docker, and reports
- * the seconds of each. One host has ufw, and the other has firewalld and NetworkManager. Only the commands
- * that overlayd prints or the README names open their ports.
+ * Types the README's commands on two hosts that boot Debian 13 with its own systemd, Docker, Compose and sshd,
+ * and reports the seconds of each. One host has ufw, and the other has firewalld and NetworkManager. Only the
+ * commands that overlayd prints or the README names open their ports.
  */
 import { existsSync, readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
@@ -12,10 +12,13 @@ import {
   buildPackage,
   outputOf,
   promptedCommands,
+  save,
   shell,
   startBareHosts,
+  typed,
 } from '../docker/bare-hosts.ts';
 import type { HostName } from '../docker/bare-hosts.ts';
+import { DocumentedCommands } from '../docker/documented.ts';
 import { rootTest } from '../netns/support/guard.ts';
 import type { SystemdHost } from '../netns/support/hosts/systemd-host.ts';
 import { tokenIn } from '../netns/support/cluster/tokens.ts';
@@ -32,8 +35,8 @@ const INSTALL = 'DEBIAN_FRONTEND=noninteractive apt-get install -y --no-download
 const UFW: Firewall = {
   opening: (output) => /Run "(ufw [^"]+)"/.exec(output)?.[1],
   async install(t, host) {
-    await shell(host, `${INSTALL} ufw && ufw enable`);
-    t.match(await shell(host, 'ufw status verbose'), 'deny (incoming)', 'ufw blocks all ports');
+    await shell(host, `${INSTALL} ufw && ufw allow ssh && ufw enable`);
+    t.match(await shell(host, 'ufw status verbose'), 'deny (incoming)', 'ufw blocks all other ports');
   },
 };
 
@@ -58,6 +61,16 @@ const FIREWALLD: Firewall = {
   },
 };
 
+/** Makes "ssh b" work on host a. */
+async function allowLogin({ a, b }: Readonly<Record<HostName, SystemdHost>>): Promise<void> {
+  const key = await shell(
+    a,
+    `ssh-keygen -q -t ed25519 -N '' -f ~/.ssh/id_ed25519 && cat ~/.ssh/id_ed25519.pub`,
+  );
+  await shell(b, `mkdir -p ~/.ssh && echo '${key}' >~/.ssh/authorized_keys`);
+  await shell(a, `echo ${b.host.ipv4} b >>/etc/hosts && ssh -n -o StrictHostKeyChecking=accept-new b true`);
+}
+
 async function typeReadme(t: Test, firewalls: Readonly<Record<HostName, Firewall>>): Promise<void> {
   const hosts = await startBareHosts(t, buildPackage, { system: DEBIAN });
   for (const name of ['a', 'b'] as const) {
@@ -67,11 +80,13 @@ async function typeReadme(t: Test, firewalls: Readonly<Record<HostName, Firewall
     t.equal(await shell(hosts[name], writable), '', `${name} cannot write this machine's kernel settings`);
     await firewalls[name].install(t, hosts[name]);
   }
+  await allowLogin(hosts);
+  save(hosts.a, 'compose.yaml', new DocumentedCommands('README.md', 'Start').code('yaml'));
   let output = '';
   for (const [name, line] of promptedCommands('README.md')) {
     const command = line.includes('ovd1.') ? line.replace('ovd1.…', tokenIn(output)) : line;
     const startMs = performance.now();
-    output = await shell(hosts[name], `exec 2>&1; ${command}`);
+    output = await typed(hosts[name], command);
     t.comment(`${((performance.now() - startMs) / 1000).toFixed(1)} s: ${name}# ${line}`);
     if (!/overlayd (init|join)/.test(line)) continue;
     const opening = firewalls[name].opening(output);
@@ -80,7 +95,7 @@ async function typeReadme(t: Test, firewalls: Readonly<Record<HostName, Firewall
     await shell(hosts[name], opening);
   }
   t.match(output, /3 packets received/);
-  t.match(await shell(hosts.b, 'overlayd networks inspect blue'), /^encrypted +yes/m);
+  t.match(await shell(hosts.b, 'overlayd networks inspect hello'), /^encrypted +yes/m);
   for (const [name, host] of Object.entries(hosts)) {
     t.match(await outputOf(host, 'overlayd doctor'), /no problems found/, `the doctor of ${name} is clean`);
   }

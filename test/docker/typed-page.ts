@@ -1,0 +1,137 @@
+/**
+ * Follows a page of the manual as a reader would: saves or changes the Compose file, types the commands in a
+ * terminal, and compares their output with the page.
+ */
+import { readFileSync } from 'node:fs';
+import type { Test } from 'tap';
+import { parse, stringify } from 'yaml';
+import { until } from '../../agent/clients/demo/process.ts';
+import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
+import { tokenIn } from '../netns/support/cluster/tokens.ts';
+import type { SystemdHost } from '../netns/support/hosts/systemd-host.ts';
+import { commandsIn, save, terminal } from './bare-hosts.ts';
+import type { HostName } from './bare-hosts.ts';
+
+const SETTLE_MS = 60_000;
+/** The result of these commands depends on gossip or luck, so they are repeated until it matches the page. */
+const SETTLING = /^overlayd (peers|services inspect|doctor|networks rm)|for i in/;
+const TWO_BACKENDS = /^(\w{12}) says .*\n(?!\1)\w{12} says /m;
+/** The parts of an output that the pages omit, or that differ between runs, machines or releases. */
+const VARIABLE_PARTS: readonly (readonly [pattern: RegExp, replacement: string])[] = [
+  [/^(created network|starting|waiting|running|draining|stopping|removing|recreating|sending) .*\n/gm, ''],
+  [/^Compose is working .*\n/gm, ''],
+  [/ovd1\.\S+/g, 'TOKEN'],
+  [/\b([\da-f]{12}|[\da-f]{8})\b/g, 'ID'],
+  [/\d+(\.\d+){3}/g, 'ADDRESS'],
+  [/\d+(\.\d+){2}/g, 'VERSION'],
+  [/[\d.]+ ms/g, 'TIME'],
+  // The doctor's notes describe the machine.
+  [/^\[info\].*\n( .*\n)*/gm, ''],
+  [/ +/g, ' '],
+];
+
+function withoutVariableParts(output: string): string {
+  return VARIABLE_PARTS.reduce((text, [pattern, replacement]) => text.replace(pattern, replacement), output);
+}
+
+const isMapping = (value: unknown): value is Record<string, unknown> =>
+  typeof value === 'object' && value !== null && !Array.isArray(value);
+
+function merged(file: unknown, change: unknown): unknown {
+  if (!isMapping(file) || !isMapping(change)) return change;
+  const changed = Object.entries(change).map(([key, value]) => [key, merged(file[key], value)] as const);
+  return { ...file, ...Object.fromEntries(changed) };
+}
+
+export interface PageOptions {
+  /** The machines, by their prompts. */
+  readonly hosts: Readonly<Record<string, SystemdHost>>;
+  /** Adapts a YAML block to the test bed. */
+  readonly adapt?: (yaml: string) => string;
+}
+
+export class TypedPage {
+  /** The sections that have commands, and that the test has not followed yet. */
+  readonly remaining: Map<string, string>;
+  readonly #options: PageOptions;
+  #file: unknown;
+  #token = '';
+
+  constructor(page: string, options: PageOptions) {
+    const sections = readFileSync(new URL(page, PROGRAM_ROOT), 'utf8').split(/^## /m);
+    const typed = sections.filter((section) => commandsIn(section).length > 0);
+    this.remaining = new Map(typed.map((section) => [section.slice(0, section.indexOf('\n')), section]));
+    this.#options = options;
+  }
+
+  /** Gives a machine the Compose file, with all changes so far. */
+  saveOn(host: SystemdHost): void {
+    save(host, 'compose.yaml', stringify(this.#file));
+  }
+
+  /**
+   * The first YAML block of the page is the Compose file of host a, and each later block changes that file.
+   * `failures` commands must exit with 1. Returns the outputs that the page does not show.
+   */
+  async follow(t: Test, heading: string, failures = 0): Promise<string> {
+    const section = this.remaining.get(heading);
+    if (section === undefined) throw new Error(`the page has no section "${heading}" with commands`);
+    this.remaining.delete(heading);
+    const { hosts, adapt = String } = this.#options;
+
+    let omitted = '';
+    const statuses: number[] = [];
+    for (const [block, language, text = ''] of section.matchAll(/^```(\w*)\n(.*?)^```/gms)) {
+      if (language === 'yaml') {
+        this.#file = merged(this.#file, parse(adapt(text)));
+        for (const [name, host] of Object.entries(hosts)) if (name !== 'b') this.saveOn(host);
+      }
+      for (const [name, line, shown] of commandsIn(block)) {
+        const { status, output } = await this.#type(hosts[name]!, line, shown);
+        t.comment(`${name}: ${line}\n${output}`);
+        statuses.push(status);
+        if (shown === '') omitted += output;
+        else t.equal(withoutVariableParts(output), withoutVariableParts(shown), `${name}: ${line}`);
+      }
+    }
+    const failed = statuses.filter((status) => status !== 0);
+    t.strictSame(failed, Array<number>(failures).fill(1), `the exit codes of "${heading}"`);
+    return omitted;
+  }
+
+  async #type(host: SystemdHost, line: string, shown: string): ReturnType<typeof terminal> {
+    const attempt = (): ReturnType<typeof terminal> => terminal(host, line.replace('ovd1.…', this.#token));
+    const matches = (output: string): boolean =>
+      withoutVariableParts(output) === withoutVariableParts(shown) &&
+      TWO_BACKENDS.test(output) === TWO_BACKENDS.test(shown);
+
+    let result = await attempt();
+    if (line.includes('overlayd init')) this.#token = tokenIn(result.output);
+    if (!SETTLING.test(line) || matches(result.output)) return result;
+    await until(line, SETTLE_MS, async () => matches((result = await attempt()).output)).catch(() => {
+      throw new Error(`${line}: the page shows\n${shown}but the output is\n${result.output}`);
+    });
+    return result;
+  }
+}
+
+/** Returns the different pages and errors that host a gets from port 8080 of both hosts during `action`. */
+export async function underRequests(
+  { a, b }: Readonly<Record<HostName, SystemdHost>>,
+  action: () => Promise<unknown>,
+): Promise<string[]> {
+  const urls = [a, b].map(({ host }) => `http://${host.ipv4}:8080/`).join(' ');
+  const requests = `curl -fsS -m 60 --noproxy '*' ${urls} 2>&1; echo .`;
+  const client = a.host.spawn(['sh', '-c', `while sleep 0.2; do ${requests}; done`]);
+  const rounds = (): string[] => client.log().split(/^\.\n/m).slice(0, -1);
+  const untilRounds = (count: number): Promise<boolean> =>
+    until('the requests have ended', SETTLE_MS, () => rounds().length >= count);
+  try {
+    await untilRounds(1);
+    await action();
+    await untilRounds(rounds().length + 2);
+  } finally {
+    await client.stop();
+  }
+  return [...new Set(rounds().join('').trim().split('\n'))].sort();
+}
