@@ -100,7 +100,7 @@ export async function shell(host: SystemdHost, line: string): Promise<string> {
 /** Types a command line in a terminal, where the user answers a question with "y". */
 export async function terminal(host: SystemdHost, line: string): Promise<{ status: number; output: string }> {
   save(host, '.typed', line);
-  const script = `SHELL=/bin/sh NO_COLOR=1 script -qe -E never -c '. ./.typed' /dev/null; echo " $?"`;
+  const script = `SHELL=/bin/sh NO_COLOR=1 script -qe -E never -c 'stty cols 160; . ./.typed' /dev/null; echo " $?"`;
   const printed = stripVTControlCharacters(await shell(host, script)).replaceAll('\r', '');
   const end = printed.lastIndexOf(' ');
   return { status: Number(printed.slice(end)), output: printed.slice(0, end) };

@@ -24,7 +24,7 @@ const VARIABLE_PARTS: readonly (readonly [pattern: RegExp, replacement: string])
   [/\b([\da-f]{12}|[\da-f]{8})\b/g, 'ID'],
   [/\d+(\.\d+){3}/g, 'ADDRESS'],
   [/\d+(\.\d+){2}/g, 'VERSION'],
-  [/[\d.]+ ms/g, 'TIME'],
+  [/[\d.]+ ms|\b(\d+m ?)?\d+[sm]\b/g, 'TIME'],
   // The doctor's notes describe the machine.
   [/^\[info\].*\n( .*\n)*/gm, ''],
   [/ +/g, ' '],
