@@ -5,7 +5,6 @@
 import { mkdirSync, readFileSync, writeFileSync } from 'node:fs';
 import { dirname, join } from 'node:path';
 import { fileURLToPath } from 'node:url';
-import { stripVTControlCharacters } from 'node:util';
 import type { Test } from 'tap';
 import { run, until } from '../../agent/clients/demo/process.ts';
 import { testbedProblem } from '../../agent/clients/demo/testbed.ts';
@@ -15,7 +14,9 @@ import { missing } from '../netns/support/guard.ts';
 import { SystemdHost, systemdProblem } from '../netns/support/hosts/systemd-host.ts';
 import type { Disk } from '../netns/support/hosts/systemd-host.ts';
 import { DOCKER, dockerUnit } from './docker-unit.ts';
+import { commandsIn } from './documented.ts';
 import { engineProblem } from './engine.ts';
+import type { Shell } from './terminal.ts';
 
 export type HostName = 'a' | 'b';
 
@@ -97,20 +98,11 @@ export async function shell(host: SystemdHost, line: string): Promise<string> {
   return stdout;
 }
 
-/** Types a command line in a terminal, where the user answers a question with "y". */
-export async function terminal(host: SystemdHost, line: string): Promise<{ status: number; output: string }> {
-  save(host, '.typed', line);
-  const script = `SHELL=/bin/sh NO_COLOR=1 script -qe -E never -c 'stty cols 160; . ./.typed' /dev/null; echo " $?"`;
-  const printed = stripVTControlCharacters(await shell(host, script)).replaceAll('\r', '');
-  const end = printed.lastIndexOf(' ');
-  return { status: Number(printed.slice(end)), output: printed.slice(0, end) };
-}
-
-/** Like `terminal`, for a command line that must succeed. */
-export async function typed(host: SystemdHost, line: string): Promise<string> {
-  const { status, output } = await terminal(host, line);
-  if (status !== 0) throw new Error(`${line}: ${output}`);
-  return output;
+export function shellOf(host: SystemdHost): Shell {
+  return {
+    save: (name, text) => save(host, name, text),
+    must: async (line) => ({ stdout: await shell(host, line) }),
+  };
 }
 
 /** The output of a command line that may fail, including its standard error. */
@@ -142,18 +134,8 @@ export function save({ directory }: SystemdHost, name: string, text: string): vo
   writeFileSync(join(directory, name), text);
 }
 
-type Command<Name> = readonly [host: Name, line: string, shown: string];
-
-/** Each command comes with the output that the text shows below it. */
-export function commandsIn(text: string): Command<string>[] {
-  return Array.from(
-    text.matchAll(/^(\w+)[#$] (.*)\n([^]*?)^(?=\w+[#$] |```)/gm),
-    ([, name = '', line = '', shown = '']) => [name, line, shown],
-  );
-}
-
-/** The commands of a document for the hosts a and b. */
-export function promptedCommands(document: string): Command<HostName>[] {
+/** The commands of a document whose prompts are `a#` and `b#`. */
+export function promptedCommands(document: string): (readonly [host: HostName, line: string])[] {
   const commands = commandsIn(readFileSync(new URL(document, PROGRAM_ROOT), 'utf8'));
-  return commands.filter((command): command is Command<HostName> => ['a', 'b'].includes(command[0]));
+  return commands.flatMap(([name, line]) => (name === 'a' || name === 'b' ? [[name, line] as const] : []));
 }

@@ -50,15 +50,10 @@ export async function startSsh(
 
 /** Makes "ssh b" work on host a, and gives only that host the program `compose` as Docker's plugin. */
 export async function prepareDeploying(
-  hosts: Readonly<Record<HostName, SystemdHost>>,
+  { a, b }: Readonly<Record<HostName, SystemdHost>>,
   compose: string,
 ): Promise<void> {
-  const { a, b } = hosts;
-  await startSsh(Object.values(hosts), [a, b]);
+  await startSsh([a, b], [b]);
   appendFileSync(a.path('/etc/hosts'), `${b.host.ipv4} b\n`);
-  await installCompose(a, compose);
-}
-
-export async function installCompose(host: SystemdHost, compose: string): Promise<void> {
-  await shell(host, `install -D '${compose}' /usr/local/lib/docker/cli-plugins/docker-compose`);
+  await shell(a, `install -D '${compose}' /usr/local/lib/docker/cli-plugins/docker-compose`);
 }

@@ -2,6 +2,14 @@
 import { readFileSync } from 'node:fs';
 import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
 
+/** The lines with a prompt such as `home#`, each with the output that the text shows below it. */
+export function commandsIn(text: string): (readonly [host: string, line: string, shown: string])[] {
+  return Array.from(
+    text.matchAll(/^(\w+)[#$] (.*)\n([^]*?)^(?=\w+[#$] |```)/gm),
+    ([, host = '', line = '', shown = '']) => [host, line, shown],
+  );
+}
+
 export class DocumentedCommands {
   /** The commands that `take` has not returned yet, in the order of the document. */
   readonly remaining: string[];

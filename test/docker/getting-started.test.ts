@@ -5,7 +5,7 @@
 import tap from 'tap';
 import { COMPOSE_2, composeProblem } from '../netns/support/commands/compose-shell.ts';
 import { missing, rootTest } from '../netns/support/guard.ts';
-import { bareHostsProblem, shell, startBareHosts } from './bare-hosts.ts';
+import { bareHostsProblem, shell, shellOf, startBareHosts } from './bare-hosts.ts';
 import { prepareDeploying, sshProblem } from './bare-ssh.ts';
 import { TypedPage, underRequests } from './typed-page.ts';
 
@@ -17,7 +17,10 @@ rootTest(
   async (t) => {
     const hosts = await startBareHosts(t);
     await prepareDeploying(hosts, COMPOSE_2);
-    const page = new TypedPage('docs/getting-started/README.md', { hosts });
+    const page = new TypedPage('docs/getting-started/README.md', {
+      a: shellOf(hosts.a),
+      b: shellOf(hosts.b),
+    });
     const onBoth = (line: string): Promise<string[]> =>
       Promise.all([shell(hosts.a, line), shell(hosts.b, line)]);
 
@@ -29,7 +32,9 @@ rootTest(
     ])
       await page.follow(t, heading);
 
-    const pages = await underRequests(hosts, () => page.follow(t, 'Change the application'));
+    const pages = await underRequests([hosts.a.host, hosts.b.host], () =>
+      page.follow(t, 'Change the application'),
+    );
     t.strictSame(
       pages.filter((text) => !/^\w{12} says in stock$/.test(text)),
       [],

@@ -5,12 +5,13 @@
 import { readFileSync } from 'node:fs';
 import type { Test } from 'tap';
 import { parse, stringify } from 'yaml';
+import type { Host } from '../../agent/clients/demo/hosts.ts';
 import { until } from '../../agent/clients/demo/process.ts';
 import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
 import { tokenIn } from '../netns/support/cluster/tokens.ts';
-import type { SystemdHost } from '../netns/support/hosts/systemd-host.ts';
-import { commandsIn, save, terminal } from './bare-hosts.ts';
-import type { HostName } from './bare-hosts.ts';
+import { commandsIn } from './documented.ts';
+import { terminal } from './terminal.ts';
+import type { Shell, Typed } from './terminal.ts';
 
 const SETTLE_MS = 60_000;
 /** The result of these commands depends on gossip or luck, so they are repeated until it matches the page. */
@@ -27,7 +28,8 @@ const VARIABLE_PARTS: readonly (readonly [pattern: RegExp, replacement: string])
   [/[\d.]+ ms|\b(\d+m ?)?\d+[sm]\b/g, 'TIME'],
   // The doctor's notes describe the machine.
   [/^\[info\].*\n( .*\n)*/gm, ''],
-  [/ +/g, ' '],
+  // A message is wrapped at the width of the terminal.
+  [/\s+/g, ' '],
 ];
 
 function withoutVariableParts(output: string): string {
@@ -43,30 +45,38 @@ function merged(file: unknown, change: unknown): unknown {
   return { ...file, ...Object.fromEntries(changed) };
 }
 
-export interface PageOptions {
-  /** The machines, by their prompts. */
-  readonly hosts: Readonly<Record<string, SystemdHost>>;
-  /** Adapts a YAML block to the test bed. */
-  readonly adapt?: (yaml: string) => string;
-}
-
 export class TypedPage {
   /** The sections that have commands, and that the test has not followed yet. */
   readonly remaining: Map<string, string>;
-  readonly #options: PageOptions;
+  readonly #shells: Readonly<Record<string, Shell>>;
+  readonly #adapt: (yaml: string) => string;
+  /** The shells that have the Compose file. */
+  readonly #sharing: Shell[];
   #file: unknown;
   #token = '';
 
-  constructor(page: string, options: PageOptions) {
+  /** The keys of `shells` are the prompts. `adapt` fits a YAML block to the test bed. */
+  constructor(
+    page: string,
+    shells: Readonly<Record<string, Shell> & { a: Shell }>,
+    adapt = (yaml: string) => yaml,
+  ) {
     const sections = readFileSync(new URL(page, PROGRAM_ROOT), 'utf8').split(/^## /m);
     const typed = sections.filter((section) => commandsIn(section).length > 0);
     this.remaining = new Map(typed.map((section) => [section.slice(0, section.indexOf('\n')), section]));
-    this.#options = options;
+    this.#shells = shells;
+    this.#adapt = adapt;
+    this.#sharing = [shells.a];
   }
 
-  /** Gives a machine the Compose file, with all changes so far. */
-  saveOn(host: SystemdHost): void {
-    save(host, 'compose.yaml', stringify(this.#file));
+  /** Gives a further shell the Compose file, now and after each change. */
+  share(shell: Shell): void {
+    this.#sharing.push(shell);
+    this.#save();
+  }
+
+  #save(): void {
+    for (const shell of this.#sharing) shell.save('compose.yaml', stringify(this.#file));
   }
 
   /**
@@ -77,18 +87,17 @@ export class TypedPage {
     const section = this.remaining.get(heading);
     if (section === undefined) throw new Error(`the page has no section "${heading}" with commands`);
     this.remaining.delete(heading);
-    const { hosts, adapt = String } = this.#options;
 
     let omitted = '';
     const statuses: number[] = [];
     for (const [block, language, text = ''] of section.matchAll(/^```(\w*)\n(.*?)^```/gms)) {
       if (language === 'yaml') {
-        this.#file = merged(this.#file, parse(adapt(text)));
-        for (const [name, host] of Object.entries(hosts)) if (name !== 'b') this.saveOn(host);
+        this.#file = merged(this.#file, parse(this.#adapt(text)));
+        this.#save();
       }
       for (const [name, line, shown] of commandsIn(block)) {
-        const { status, output } = await this.#type(hosts[name]!, line, shown);
-        t.comment(`${name}: ${line}\n${output}`);
+        const { status, output } = await this.#type(this.#shells[name]!, line, shown);
+        if (shown !== '' || status !== 0) t.comment(`${name}: ${line}\n${output}`);
         statuses.push(status);
         if (shown === '') omitted += output;
         else t.equal(withoutVariableParts(output), withoutVariableParts(shown), `${name}: ${line}`);
@@ -99,8 +108,8 @@ export class TypedPage {
     return omitted;
   }
 
-  async #type(host: SystemdHost, line: string, shown: string): ReturnType<typeof terminal> {
-    const attempt = (): ReturnType<typeof terminal> => terminal(host, line.replace('ovd1.…', this.#token));
+  async #type(shell: Shell, line: string, shown: string): Promise<Typed> {
+    const attempt = (): Promise<Typed> => terminal(shell, line.replace('ovd1.…', this.#token));
     const matches = (output: string): boolean =>
       withoutVariableParts(output) === withoutVariableParts(shown) &&
       TWO_BACKENDS.test(output) === TWO_BACKENDS.test(shown);
@@ -115,14 +124,14 @@ export class TypedPage {
   }
 }
 
-/** Returns the different pages and errors that host a gets from port 8080 of both hosts during `action`. */
+/** Returns the different pages and errors that the first host gets from port 8080 of all hosts during `action`. */
 export async function underRequests(
-  { a, b }: Readonly<Record<HostName, SystemdHost>>,
+  hosts: readonly Host[],
   action: () => Promise<unknown>,
 ): Promise<string[]> {
-  const urls = [a, b].map(({ host }) => `http://${host.ipv4}:8080/`).join(' ');
+  const urls = hosts.map(({ ipv4 }) => `http://${ipv4}:8080/`).join(' ');
   const requests = `curl -fsS -m 60 --noproxy '*' ${urls} 2>&1; echo .`;
-  const client = a.host.spawn(['sh', '-c', `while sleep 0.2; do ${requests}; done`]);
+  const client = hosts[0]!.spawn(['sh', '-c', `while sleep 0.2; do ${requests}; done`]);
   const rounds = (): string[] => client.log().split(/^\.\n/m).slice(0, -1);
   const untilRounds = (count: number): Promise<boolean> =>
     until('the requests have ended', SETTLE_MS, () => rounds().length >= count);

@@ -15,12 +15,13 @@ import {
   promptedCommands,
   save,
   shell,
+  shellOf,
   startBareHosts,
-  typed,
   untilPrinted,
 } from '../docker/bare-hosts.ts';
 import { prepareDeploying, sshProblem } from '../docker/bare-ssh.ts';
 import { DocumentedCommands } from '../docker/documented.ts';
+import { typed } from '../docker/terminal.ts';
 import { NEWEST_COMPOSE, composeProblem } from '../netns/support/commands/compose-shell.ts';
 import { missing, rootTest } from '../netns/support/guard.ts';
 import { WAIT_MS, tokenIn } from '../netns/support/cluster/tokens.ts';
@@ -97,7 +98,7 @@ rootTest(
         const command = line
           .replace(/apt install \S+/, () => install)
           .replace('ovd1.…', () => tokenIn(output));
-        output = await typed(hosts[name], command);
+        output = await typed(shellOf(hosts[name]), command);
       }
       sub.match(output, '3 packets received');
       await shell(a, 'overlayd compose down');

@@ -16,13 +16,14 @@ import {
   outputOf,
   save,
   shell,
+  shellOf,
   startBareHosts,
-  typed,
   untilPrinted,
 } from '../docker/bare-hosts.ts';
 import type { HostName } from '../docker/bare-hosts.ts';
 import { prepareDeploying, sshProblem } from '../docker/bare-ssh.ts';
 import { DocumentedCommands } from '../docker/documented.ts';
+import { typed } from '../docker/terminal.ts';
 import { importImage, programsProblem } from '../docker/proxy-images.ts';
 import { NEWEST_COMPOSE, composeProblem } from '../netns/support/commands/compose-shell.ts';
 import { nft } from '../netns/support/overlay/gateway-host.ts';
@@ -74,7 +75,7 @@ async function type(t: Test, hosts: Hosts, commands: DocumentedCommands): Promis
     const host = hosts[name as HostName];
     const [, promised] = [...PROMISED].find(([part]) => line.includes(part)) ?? [];
     const command = `export CURL_CA_BUNDLE=$PWD/root.crt no_proxy='*'; cd proxy; ${line}`;
-    if (promised === undefined) t.comment(await typed(host, command));
+    if (promised === undefined) t.comment(await typed(shellOf(host), command));
     else await untilPrinted(host, command, promised);
     t.pass(`${name}: ${line}`);
   }

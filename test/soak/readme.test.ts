@@ -14,11 +14,12 @@ import {
   promptedCommands,
   save,
   shell,
+  shellOf,
   startBareHosts,
-  typed,
 } from '../docker/bare-hosts.ts';
 import type { HostName } from '../docker/bare-hosts.ts';
 import { DocumentedCommands } from '../docker/documented.ts';
+import { typed } from '../docker/terminal.ts';
 import { rootTest } from '../netns/support/guard.ts';
 import type { SystemdHost } from '../netns/support/hosts/systemd-host.ts';
 import { tokenIn } from '../netns/support/cluster/tokens.ts';
@@ -86,7 +87,7 @@ async function typeReadme(t: Test, firewalls: Readonly<Record<HostName, Firewall
   for (const [name, line] of promptedCommands('README.md')) {
     const command = line.includes('ovd1.') ? line.replace('ovd1.…', tokenIn(output)) : line;
     const startMs = performance.now();
-    output = await typed(hosts[name], command);
+    output = await typed(shellOf(hosts[name]), command);
     t.comment(`${((performance.now() - startMs) / 1000).toFixed(1)} s: ${name}# ${line}`);
     if (!/overlayd (init|join)/.test(line)) continue;
     const opening = firewalls[name].opening(output);
