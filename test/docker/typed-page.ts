@@ -54,6 +54,7 @@ export class TypedPage {
   readonly #sharing: Shell[];
   #file: unknown;
   #token = '';
+  #previous = '';
 
   /** The keys of `shells` are the prompts. `adapt` fits a YAML block to the test bed. */
   constructor(
@@ -116,7 +117,11 @@ export class TypedPage {
 
     let result = await attempt();
     if (line.includes('overlayd init')) this.#token = tokenIn(result.output);
-    if (!SETTLING.test(line) || matches(result.output)) return result;
+    // The other hosts learn of a new mesh port through gossip.
+    const isSettling =
+      SETTLING.test(line) || (this.#previous.includes(' publish ') && line.startsWith('curl'));
+    this.#previous = line;
+    if (!isSettling || matches(result.output)) return result;
     await until(line, SETTLE_MS, async () => matches((result = await attempt()).output)).catch(() => {
       throw new Error(`${line}: the page shows\n${shown}but the output is\n${result.output}`);
     });
@@ -133,14 +138,16 @@ export async function underRequests(
   const requests = `curl -fsS -m 60 --noproxy '*' ${urls} 2>&1; echo .`;
   const client = hosts[0]!.spawn(['sh', '-c', `while sleep 0.2; do ${requests}; done`]);
   const rounds = (): string[] => client.log().split(/^\.\n/m).slice(0, -1);
-  const untilRounds = (count: number): Promise<boolean> =>
-    until('the requests have ended', SETTLE_MS, () => rounds().length >= count);
   try {
-    await untilRounds(1);
+    const first = await until('all hosts answer', SETTLE_MS, () => {
+      const index = rounds().findIndex((round) => !round.includes('curl:'));
+      return index >= 0 && index;
+    });
     await action();
-    await untilRounds(rounds().length + 2);
+    const count = rounds().length + 2;
+    await until('the requests have ended', SETTLE_MS, () => rounds().length >= count);
+    return [...new Set(rounds().slice(first).join('').trim().split('\n'))].sort();
   } finally {
     await client.stop();
   }
-  return [...new Set(rounds().join('').trim().split('\n'))].sort();
 }
