@@ -129,7 +129,7 @@ export class TypedPage {
   }
 }
 
-/** Returns the different pages and errors that the first host gets from port 8080 of all hosts during `action`. */
+/** Returns the different pages and errors that port 8080 of the hosts gives the first one during `action`. */
 export async function underRequests(
   hosts: readonly Host[],
   action: () => Promise<unknown>,

@@ -1,7 +1,7 @@
 /**
- * Types the README's commands on two hosts that boot Debian 13 with its own systemd, Docker, Compose and sshd,
- * and reports the seconds of each. One host has ufw, and the other has firewalld and NetworkManager. Only the
- * commands that overlayd prints or the README names open their ports.
+ * Types the README's commands on two hosts that boot Debian 13 with its own systemd, Docker, Compose and
+ * sshd, and reports the seconds of each. One host has ufw, and the other has firewalld and NetworkManager.
+ * Only the commands that overlayd prints or the README names open their ports.
  */
 import { existsSync, readFileSync } from 'node:fs';
 import { fileURLToPath } from 'node:url';
