@@ -35,7 +35,7 @@ export async function planShared(
     isForced,
   };
   const assessment = await store.ask('assess', { source });
-  check(first, path, local, assessment, store.host);
+  check(first, path, local, assessment, context);
 
   const { isAbsent, changed, conflicts, changedMs } = assessment;
   const tree = local?.state === 'read' ? local.tree : [];
@@ -46,7 +46,9 @@ export async function planShared(
     isPending = false;
   };
   const remember = (): Promise<void> => (changed.length === 0 ? deliver() : Promise.resolve());
+  const isLost = isAbsent && survey.places.some((place) => place.path === path);
   const warnings = [
+    ...(isLost ? [lostWarning(first, path, store.host)] : []),
     ...(isAbsent ? ownerWarnings(first, tree, store.host, survey.uid) : []),
     ...(conflicts.length > 0 ? [keptWarning(first, path, store.host)] : []),
   ];
@@ -101,7 +103,7 @@ function check(
   path: string,
   local: LocalSource | undefined,
   assessment: Assessment,
-  host: string,
+  { store: { host }, survey: { uid } }: PlanContext,
 ): void {
   const { isAbsent, conflicts, isKept, denied } = assessment;
   const isRefused = conflicts.length > 0 && !isKept;
@@ -114,7 +116,7 @@ function check(
   if (denied === undefined) return;
   throw filesError(
     `cannot bring the changes of ${titleOf(bind.key)} to host ${host}, because the user who logs in may not change ${denied}`,
-    'Give that user the right, or log in to the host as root. If the service only reads the files, add ":ro" to the mount.',
+    `Run "sudo chown ${uid} ${quoted(denied)}" on the host. If the service only reads the files, add ":ro" to the mount instead.`,
   );
 }
 
@@ -134,5 +136,11 @@ function keepAdvice({ service }: Bind, host: string): string {
 function keptWarning({ key }: Bind, path: string, host: string): string {
   return printable(
     `the changes of ${titleOf(key)} are not sent, because host ${host} keeps its own version in ${path}.`,
+  );
+}
+
+function lostWarning({ key }: Bind, path: string, host: string): string {
+  return printable(
+    `${path} no longer exists on host ${host}, so it starts again as a copy of ${titleOf(key)}.`,
   );
 }

@@ -66,8 +66,8 @@ export async function planMerge(root: string, tree: Tree, delivered: Delivered |
     } else if (!hasContent(found, known) || (entry !== undefined && (await hasForeign(root, found, base)))) {
       merge.conflicts.push(path);
     } else {
-      if (entry?.kind !== found.kind && (entry?.kind === 'directory' || found.kind === 'directory' || !entry))
-        merge.removals.push(found);
+      const isReplacedInOneStep = entry !== undefined && ![entry.kind, found.kind].includes('directory');
+      if (!isReplacedInOneStep) merge.removals.push(found);
       if (entry !== undefined) await add(entry);
     }
   }
@@ -78,7 +78,7 @@ export async function planMerge(root: string, tree: Tree, delivered: Delivered |
   return merge;
 }
 
-/** The record's list while a change is incomplete. `changes` has a signature for each path, or undefined. */
+/** The record's list while `changes` are incomplete. A path without an entry is being removed. */
 export function withChanges(
   delivered: Delivered,
   changes: ReadonlyMap<string, Entry | undefined>,

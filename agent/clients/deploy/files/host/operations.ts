@@ -1,6 +1,7 @@
 /** The host's side of the transfer of a project's files. */
+import { randomUUID } from 'node:crypto';
 import { existsSync } from 'node:fs';
-import { lstat, readdir, rm, writeFile } from 'node:fs/promises';
+import { lstat, readdir, rename, writeFile } from 'node:fs/promises';
 import { dirname, join } from 'node:path';
 import type { Readable } from 'node:stream';
 import { z } from 'zod';
@@ -112,9 +113,12 @@ async function copyNames(store: string): Promise<string[]> {
   return existsSync(directory) ? await readdir(directory) : [];
 }
 
+/** A directory that Docker has created belongs to root, so another user can only move it aside. */
 async function removeCopy(store: string, name: string): Promise<void> {
-  await rm(join(store, 'copies', name, COMPLETE), { force: true });
-  await removeTree(join(store, 'copies', name));
+  const [path, unused] = [join(store, 'copies', name), join(store, 'copies', randomUUID())];
+  if (!existsSync(path)) return;
+  await rename(path, unused);
+  await removeTree(unused).catch(() => undefined);
 }
 
 /** The time of the inode's change also shows a file that was replaced by an older one. */

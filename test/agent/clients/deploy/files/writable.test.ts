@@ -147,6 +147,22 @@ await t.test("the data of a run on the laptop never reaches the host's data", as
   t.strictSame(readdirSync(machines.mounted('db')), ['.gitignore', 'production']);
 });
 
+await t.test('a source that cannot be sent may leave the host its data', async (t) => {
+  const machines = new Machines(t, { db: ['./data:/data'] });
+  machines.save('data/seed', 'one');
+  await machines.deploy();
+  execSync('mkfifo pipe', { cwd: machines.local('data') });
+  await t.rejects(machines.plan(), { message: /a named pipe/, hint: /--force db/ });
+  machines.isForced = true;
+  await machines.deploy();
+  machines.isForced = false;
+  t.strictSame(await machines.deploy(), {});
+
+  rmSync(machines.local('data/pipe'));
+  rmSync(machines.mounted('db'), { recursive: true });
+  t.match((await machines.plan()).warnings[0], /no longer exists on host a/);
+});
+
 await t.test('emptying a seed that the host has changed deletes nothing', async (t) => {
   const machines = new Machines(t, { db: ['./data:/data'] });
   machines.save('data/version', '1');
