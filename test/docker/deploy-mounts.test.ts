@@ -48,7 +48,9 @@ async function checkFromCompose(t: Test, bed: DeployBed): Promise<void> {
   host.save('db.conf', 'two');
   t.strictSame(await deploy(host), ['db', 'web']);
 
-  await host.must('docker compose down');
+  // Without the records of the deployments, only "down" can tell the next one where the data is.
+  await bed.sh('b', `rm -r /run/home/root/${STORE}/first/sources`);
+  await laptop.must('overlayd compose down');
   laptop.save('db.conf', 'two');
   laptop.save('data/rows', 'development');
   const refused = await laptop.run('overlayd deploy --yes');

@@ -29,7 +29,7 @@ export function bindsOf(project: Project, directory: string, service: string): B
   const bind = (path: string, target: string, isWritable: boolean): Bind => {
     const source = resolve(directory, path);
     const isInside = isWithin(source, resolve(directory)) && !isSystemPath(normalised(source));
-    const isOwn = isInside || project.relativePaths?.has(path) === true;
+    const isOwn = isInside || !isAbsolute(path) || project.relativePaths?.has(path) === true;
     const key = isOwn ? relative(directory, source) || '.' : source;
     return { service, target: resolve('/', target), source, key, isWritable };
   };

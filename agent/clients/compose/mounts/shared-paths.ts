@@ -61,7 +61,10 @@ function overlap(first: string, second: string): boolean {
 }
 
 /** Undefined also if the user has changed the source since the container was created. */
-function mountedPath(bind: Bind, { containers, places, isUsable }: HostState): string | undefined {
+export function mountedPath(
+  bind: Bind,
+  { containers, places, isUsable }: Pick<HostState, 'containers' | 'places' | 'isUsable'>,
+): string | undefined {
   const tail = join('/', bind.key);
   const isSameSource = (path: string): boolean => {
     const keys = places.filter((place) => isProjectFile(place) && place.path === path).map(({ key }) => key);

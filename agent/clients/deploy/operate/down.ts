@@ -4,6 +4,7 @@
  * The services go in waves, each before its dependencies on all hosts. Compose removes the containers of a
  * wave, and runs their hooks. It never learns of a volume or a network.
  */
+import { dirname, resolve } from 'node:path';
 import { OverlaydError } from '../../../platform/base/errors.ts';
 import { listed } from '../../../platform/base/findings/limits.ts';
 import type { CliContext } from '../../../platform/cli/context.ts';
@@ -11,6 +12,7 @@ import { printNotes, printable } from '../../../platform/cli/output.ts';
 import { projectContainers, unlessMissing } from '../../compose/engine/containers.ts';
 import type { ProjectContainer } from '../../compose/engine/containers.ts';
 import type { Project } from '../../compose/project.ts';
+import { rememberData } from '../files/remember-data.ts';
 import { HostCompose } from '../host-compose.ts';
 import type { OpenProject } from '../open-project.ts';
 import { progressOf } from '../progress.ts';
@@ -62,6 +64,10 @@ export async function down(
       context,
       hosts.flatMap((host) => volumeWarnings(outline, host)),
     );
+
+  const directory = resolve(dirname(project.files.override));
+  for (const { link, containers } of hosts)
+    printNotes(context, await rememberData(link, outline, directory, containers));
 
   const progress = progressOf(context);
   const present = hosts.flatMap(({ containers }) => containers.map(({ service }) => service));
