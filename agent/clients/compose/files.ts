@@ -5,7 +5,7 @@
  * influences the next one, and cannot break it by naming a service that no longer exists.
  */
 import { existsSync } from 'node:fs';
-import { basename, dirname, join } from 'node:path';
+import { basename, dirname, join, resolve } from 'node:path';
 import { parse } from 'yaml';
 import { z } from 'zod';
 import { OverlaydError } from '../../platform/base/errors.ts';
@@ -54,16 +54,24 @@ export async function findFiles(compose: ComposeProgram, given: readonly string[
       : MAIN_NAMES.filter((name) => existsSync(name)).slice(0, 1);
   checkSources(sources);
 
-  // A project from a registry or a Git server has no directory of its own.
-  const directory = existsSync(sources[0]!) ? dirname(sources[0]!) : '.';
   return {
     sources,
-    override: namedOverride ?? join(directory, OVERRIDE_NAME),
+    override: namedOverride ?? join(directoryOf(sources), OVERRIDE_NAME),
     omitsOverride: named.length > 0 && namedOverride === undefined,
     areGiven: given.length > 0,
     listed,
     separator,
   };
+}
+
+/** A project from a registry or a Git server has no directory of its own. */
+function directoryOf([first]: readonly string[]): string {
+  return existsSync(first!) ? dirname(first!) : '.';
+}
+
+/** The absolute directory at which the project's relative paths start. */
+export function projectDirectory({ sources }: ProjectFiles): string {
+  return resolve(directoryOf(sources));
 }
 
 function checkSources(sources: readonly string[]): void {

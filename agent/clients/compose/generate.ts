@@ -5,7 +5,7 @@
  * network is only a warning: with the override Compose refuses to start, whereas without it Compose would
  * start every service on a bridge.
  */
-import { dirname, resolve } from 'node:path';
+import { resolve } from 'node:path';
 import type { ApiClient } from '../../platform/api/client.ts';
 import { OverlaydError } from '../../platform/base/errors.ts';
 import { quoted } from '../../platform/base/shell.ts';
@@ -13,7 +13,7 @@ import { clusterWarnings } from './cluster-warnings.ts';
 import { askCluster, askNetworks } from './cluster.ts';
 import type { Deployment } from './cluster.ts';
 import { askLocalEngine } from './engine/local-engine.ts';
-import { STANDARD_INPUT, checkListed, findFiles, listAdvice, reading } from './files.ts';
+import { STANDARD_INPUT, checkListed, findFiles, listAdvice, projectDirectory, reading } from './files.ts';
 import type { ProjectFiles } from './files.ts';
 import { copiesValues } from './local-service.ts';
 import { deployedPaths } from './mounts/deployed-paths.ts';
@@ -89,7 +89,7 @@ export async function generateOverride(
       .map(({ name }) => name),
   );
   const local = services.filter(({ hosts }) => hosts.includes(host)).map(({ name }) => name);
-  const deployed = await deployedPaths(project, resolve(dirname(files.override)), local, containers);
+  const deployed = await deployedPaths(project, projectDirectory(files), local, containers);
   const context = { host, project, networks, existing, virtualIps, paths: deployed.paths };
   const text = overrideText({ ...context, services, projectName, command: ownCommand(request) });
   const merged = await compose.config({ ...reading(files, projectName, [STANDARD_INPUT]), input: text });

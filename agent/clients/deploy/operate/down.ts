@@ -4,13 +4,13 @@
  * The services go in waves, each before its dependencies on all hosts. Compose removes the containers of a
  * wave, and runs their hooks. It never learns of a volume or a network.
  */
-import { dirname, resolve } from 'node:path';
 import { OverlaydError } from '../../../platform/base/errors.ts';
 import { listed } from '../../../platform/base/findings/limits.ts';
 import type { CliContext } from '../../../platform/cli/context.ts';
 import { printNotes, printable } from '../../../platform/cli/output.ts';
 import { projectContainers, unlessMissing } from '../../compose/engine/containers.ts';
 import type { ProjectContainer } from '../../compose/engine/containers.ts';
+import { projectDirectory } from '../../compose/files.ts';
 import type { Project } from '../../compose/project.ts';
 import { rememberData } from '../files/remember-data.ts';
 import { HostCompose } from '../host-compose.ts';
@@ -65,7 +65,7 @@ export async function down(
       hosts.flatMap((host) => volumeWarnings(outline, host)),
     );
 
-  const directory = resolve(dirname(project.files.override));
+  const directory = projectDirectory(project.files);
   for (const { link, containers } of hosts)
     printNotes(context, await rememberData(link, outline, directory, containers));
 

@@ -7,6 +7,7 @@ import { OverlaydError } from '../../../platform/base/errors.ts';
 import { printable } from '../../../platform/cli/output.ts';
 import { clusterObstacles, clusterWarnings, runningBackends } from '../../compose/cluster-warnings.ts';
 import { askNetworks } from '../../compose/cluster.ts';
+import { projectDirectory } from '../../compose/files.ts';
 import type { Deployment } from '../../compose/cluster.ts';
 import type { ProjectContainer } from '../../compose/engine/containers.ts';
 import type { ComposeRequest } from '../../compose/generate.ts';
@@ -31,7 +32,7 @@ import { stepsOf } from './steps.ts';
 import type { ServiceFacts, ServicePlan, Step } from './steps.ts';
 import { containersOf, isRunning, surveyHosts } from './survey.ts';
 import type { Survey } from './survey.ts';
-import { directoryOf, prepareHost } from './target-host.ts';
+import { prepareHost } from './target-host.ts';
 import type { TargetHost } from './target-host.ts';
 import { checkUpdateSettings, updateSettings } from './update-settings.ts';
 import { addressWarning, orphanWarning, silentHostWarning } from './warnings.ts';
@@ -107,7 +108,7 @@ export async function makePlan(open: OpenProject, request: PlanRequest, progress
   const hosts = await settled(involved.map((host) => prepareHost(host, preparation)));
   for (const host of hosts) await refuseDoubledImages(host);
 
-  const state = { project, directory: directoryOf(open), deployment, survey, targets: hosts };
+  const state = { project, directory: projectDirectory(open.files), deployment, survey, targets: hosts };
   const facts = candidates.map((service) => factsOf(service, selected.includes(service), state));
   checkConditions(project, facts);
   const plans: ServicePlan[] = [];

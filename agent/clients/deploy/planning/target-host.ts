@@ -1,11 +1,10 @@
 /** Prepares one host for a deployment: its checks, files, override and images. No container changes. */
-import { existsSync } from 'node:fs';
-import { dirname, resolve } from 'node:path';
 import { SerialQueue } from '../../../platform/base/serial-queue.ts';
 import type { Deployment } from '../../compose/cluster.ts';
 import { engineNetworks } from '../../compose/engine-networks.ts';
 import type { Image } from '../../compose/engine/image.ts';
 import { checkNetworks } from '../../compose/network-checks.ts';
+import { projectDirectory } from '../../compose/files.ts';
 import { overrideText } from '../../compose/override.ts';
 import type { PlacedService } from '../../compose/placement.ts';
 import type { Project } from '../../compose/project.ts';
@@ -52,11 +51,6 @@ export interface Preparation {
   readonly progress: Progress;
 }
 
-/** A project from a registry or a Git server has no directory of its own. */
-export function directoryOf({ files: { sources } }: OpenProject): string {
-  return resolve(existsSync(sources[0]!) ? dirname(sources[0]!) : '.');
-}
-
 /** Throws OverlaydError. */
 export async function prepareHost(surveyed: SurveyedHost, preparation: Preparation): Promise<TargetHost> {
   const { open, project, enabled, selected, choices, pullsAll, isForced, progress } = preparation;
@@ -71,7 +65,9 @@ export async function prepareHost(surveyed: SurveyedHost, preparation: Preparati
     engine: await engineNetworks(link.docker, networks),
   };
   checkOn(name, () => checkNetworks(deployment));
-  const files = await planFiles(link, project, directoryOf(open), services, containers, { isForced });
+  const files = await planFiles(link, project, projectDirectory(open.files), services, containers, {
+    isForced,
+  });
 
   const compose = new HostCompose(link, open, choices);
   const write = (
