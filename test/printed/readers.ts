@@ -34,6 +34,7 @@ const READERS: readonly (readonly [file: RegExp, ...commands: string[]])[] = [
   [/config\/advertise\./, 'init'],
   [/api\/client\.|doctor\/absent-daemon\./, 'status'],
   [/^agent\/clients\/compose\//, 'compose'],
+  [/^agent\/clients\/deploy\/(deploy\.|files\/|planning\/|rollout\/)/, 'deploy'],
   [/status\/cli\/service-condition\./, 'wait'],
   [/^agent\/clients\/demo\//, 'demo'],
   [/^agent\/clients\/cluster-file\//, 'apply'],
