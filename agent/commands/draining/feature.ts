@@ -83,29 +83,35 @@ export class DrainingFeature implements Feature {
     });
   }
 
-  /** The endpoints of the containers on all their networks. Throws OverlaydError for an unknown name. */
+  /** The endpoints of the containers on all their networks. A container may have stopped during its drain. */
   #endpointsOf(containers: readonly string[]): Endpoint[] {
     const all = this.#options.endpoints.list();
-    const named = containers.flatMap((container) => {
-      const found = all.filter(
-        (each) => hasContainerId(each, container) || [each.id, each.workload?.name].includes(container),
-      );
-      if (found.length > 0 || FULL_ID.test(container)) return found;
-
-      const message = `no container on an overlay network of this host is named "${container}"`;
-      throw new OverlaydError('OVL_SERVICE_UNKNOWN', message, {
-        hint: '"overlayd containers" lists the containers. One that is not running needs its full ID.',
-      });
-    });
+    const named = all.filter((endpoint) =>
+      containers.some(
+        (each) => hasContainerId(endpoint, each) || [endpoint.id, endpoint.workload?.name].includes(each),
+      ),
+    );
     return all.filter((endpoint) => named.some((each) => isSameRun(each, endpoint)));
+  }
+
+  /** The containers without an endpoint. Throws OverlaydError unless they are given by their full IDs. */
+  #absentOf(containers: readonly string[]): string[] {
+    const absent = containers.filter((each) => this.#endpointsOf([each]).length === 0);
+    const unknown = absent.find((each) => !FULL_ID.test(each));
+    if (unknown === undefined) return absent;
+
+    const message = `no container on an overlay network of this host is named "${unknown}"`;
+    throw new OverlaydError('OVL_SERVICE_UNKNOWN', message, {
+      hint: '"overlayd containers" lists the containers. One that is not running needs its full ID.',
+      exitCode: 5,
+    });
   }
 
   async #mark(containers: readonly string[], isDrained: boolean): Promise<void> {
     const { endpoints, log } = this.#options;
     const changed = this.#endpointsOf(containers).filter((each) => (each.isDrained === true) !== isDrained);
-    const absent = containers.filter((each) => this.#endpointsOf([each]).length === 0);
 
-    endpoints.drainMarks.setWaiting(absent, isDrained);
+    endpoints.drainMarks.setWaiting(this.#absentOf(containers), isDrained);
     await Promise.all(changed.map(({ id }) => endpoints.update(id, { isDrained: isDrained || undefined })));
 
     for (const container of new Set(changed.map(nameOf)))
@@ -123,7 +129,8 @@ export class DrainingFeature implements Feature {
   async #findReplacements(containers: readonly string[]): Promise<Replacements> {
     const { reports } = this.#options;
     const endpoints = this.#endpointsOf(containers);
-    const running = containers.filter((each) => this.#endpointsOf([each]).length > 0);
+    const absent = this.#absentOf(containers);
+    const running = containers.filter((each) => !absent.includes(each));
     const unserved: Replacements['unserved'] = [];
     const replacements = new Map<string, Expectation>();
 

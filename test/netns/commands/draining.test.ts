@@ -63,7 +63,10 @@ async function drainOld(t: Test, program?: string): Promise<void> {
   await traffic.reaches('old');
   await traffic.outcomes();
 
-  await t.rejects(a.ask(servicesApi.drain, { body: { containers: ['old', 'none'] } }), /is named "none"/);
+  await t.rejects(a.ask(servicesApi.drain, { body: { containers: ['old', 'none'] } }), {
+    message: /is named "none"/,
+    exitCode: 5,
+  });
   await attach(b, next, { service: 'app' });
   const drained = await daemons[0]!.client('services', 'drain', 'APP', '--network', 'blue', '-o', 'json');
   await server.stop();
