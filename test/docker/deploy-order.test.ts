@@ -1,26 +1,18 @@
-/** The plan of `overlayd deploy`, its order across hosts, and the override that it shares with `overlayd compose`. */
-import { writeFileSync } from 'node:fs';
-import { join } from 'node:path';
+/** The plan of `overlayd deploy`, and its order across hosts. */
 import tap from 'tap';
 import type { Test } from 'tap';
-import { until } from '../../agent/clients/demo/process.ts';
-import { COMPOSE_2, NEWEST_COMPOSE, printed } from '../netns/support/commands/compose-shell.ts';
+import { COMPOSE_2, printed } from '../netns/support/commands/compose-shell.ts';
 import { findProgram } from '../programs.ts';
 import { DeployBed, deployTest } from './deploy-bed.ts';
-import { DeployedProject, checkedBy, server } from './deploy-project.ts';
+import { DeployedProject, checkedBy, recorder, server } from './deploy-project.ts';
 import { IMAGE, serving } from './engine.ts';
-import { runtimeDirectory } from './runtime-host.ts';
 
 tap.setTimeout(1_200_000);
 
-const REGISTRY = '127.0.0.1:5000';
-
 /** The migration fails unless the database listens, and the application unless the migration has run. */
 function shop(version: string, migration = 'true'): Record<string, object> {
-  const record = `#!/bin/sh\necho $$QUERY_STRING >>/www/runs; echo`;
-  const start = `mkdir -p /www/cgi-bin; echo '${record}' >/www/cgi-bin/add; busybox chmod +x /www/cgi-bin/add`;
   return {
-    db: server('db', ['a'], { command: ['sh', '-c', `sleep 2; ${start}; ${serving('db')[2]}`] }),
+    db: recorder(),
     migrate: {
       image: IMAGE,
       command: ['sh', '-c', `sleep 1 && ${migration} && wget -Y off -qO- http://db/cgi-bin/add?${version}`],
@@ -128,156 +120,12 @@ async function checkInPlace(t: Test, project: DeployedProject): Promise<void> {
   t.strictSame(await project.deploy(), [], 'a disabled profile is left alone');
 }
 
-async function checkRefusals(t: Test, project: DeployedProject): Promise<void> {
-  project.save({ web: server('web', ['a']) });
-  await project.deploy();
-  const before = await project.containers();
-  const web = server('changed', ['a']);
-  const cases: [services: object, expected: RegExp, more?: string][] = [
-    [
-      { web, late: { image: '127.0.0.1:1/none', 'x-hosts': ['b'] } },
-      /cannot pull the image of "late" on host b/,
-    ],
-    [{ web, late: { image: 'none', pull_policy: 'never', 'x-hosts': ['b'] } }, /host b lacks the image none/],
-    [{ web, side: server('side', ['b'], { network_mode: 'service:web' }) }, /"web", which does not run on b/],
-    [{ web }, /no service "webb".*web/, 'webb'],
-    [
-      {
-        web: { ...web, healthcheck: undefined },
-        app: server('app', ['b'], { depends_on: { web: { condition: 'service_healthy' } } }),
-      },
-      /"web" has no health check/,
-    ],
-  ];
-  for (const [services, expected, more] of cases) {
-    project.save(services);
-    const { status, stderr } = await project.attempt(more);
-    t.not(status, 0);
-    t.match(stderr, expected);
-  }
-  t.strictSame(await project.containers(), before, 'no container has changed');
-
-  project.save({ web: { ...web, networks: ['outer'] } }, { networks: { outer: { external: true } } });
-  await project.bed
-    .shell({ on: 'a' })
-    .must(printed((await project.attempt()).stderr, /Create it with "(.*)"/));
-  t.strictSame(await project.deploy(), ['replace web a']);
-}
-
-async function checkPace(t: Test, project: DeployedProject): Promise<void> {
-  const hook = { command: ['wget', '-Y', 'off', '-qO-', 'http://log/cgi-bin/add?stop'] };
-  const save = (version: string, more: object = {}): void =>
-    project.save({
-      log: shop('')['db'],
-      web: server(version, ['b'], { scale: 3, pre_stop: [hook], ...more }),
-    });
-  save('v1');
-  await project.deploy();
-
-  save('v2', { deploy: { update_config: { parallelism: 2 } } });
-  const { stderr } = await project.attempt('web');
-  t.strictSame(stderr.match(/^(?:starting|removing) .*/gm), [
-    'starting paced-web-4, paced-web-5 on b',
-    'removing paced-web-1, paced-web-2 on b',
-    'starting paced-web-6 on b',
-    'removing paced-web-3 on b',
-  ]);
-  t.equal(await project.exec('log', 'busybox xargs </www/runs'), 'stop stop stop', 'the hooks have run');
-
-  await project.bed.shell({ on: 'b' }).must('overlayd services drain paced-web-4 --force');
-  t.strictSame(await project.deploy('web'), ['resume web b']);
-  t.strictSame(await project.deploy('web'), []);
-
-  const before = await project.containers();
-  save('v3', { healthcheck: { test: 'exit 1', start_period: '1h' } });
-  t.match(await project.attempt('--timeout 2s web'), { status: 1, stderr: 'is not ready after 2s' });
-  t.strictSame(await project.containers(), before);
-}
-
-async function checkPull(t: Test, project: DeployedProject): Promise<void> {
-  const a = project.bed.engine('a');
-  const config = join(a.host.scratch, 'registry.json');
-  const storage = { filesystem: { rootdirectory: join(a.host.scratch, 'registry') } };
-  writeFileSync(config, JSON.stringify({ version: 0.1, storage, http: { addr: REGISTRY } }));
-  a.host.spawn([`${runtimeDirectory('registry')}/docker-registry`, 'serve', config]);
-
-  const image = `${REGISTRY}/app`;
-  await a.docker('create', '--name', 'base', IMAGE);
-  const push = async (version: string): Promise<void> => {
-    const former = await a.tryDocker('image', 'inspect', '-f', '{{.Id}}', image);
-    await a.docker('commit', '-c', `ENV VERSION=${version}`, 'base', image);
-    await until('the registry answers', 30_000, async () => (await a.tryDocker('push', image)).status === 0);
-    await a.docker('rmi', image);
-    if (former.status === 0) await a.docker('tag', former.stdout.trim(), image);
-  };
-  project.save({ app: server('app', ['a'], { image }) });
-  await push('1');
-  await project.deploy();
-  await push('2');
-  t.strictSame(await project.deploy(), []);
-  t.strictSame(await project.deploy('--pull'), ['replace app a']);
-  t.equal(await project.exec('app', 'echo $VERSION'), '2');
-}
-
-/** The project has each setting whose hash Compose computes in its own way. */
-async function checkSharedOverride(t: Test, bed: DeployBed, compose: string, name: string): Promise<void> {
-  const services = (version: string): object => ({
-    db: server('db', ['a'], { volumes: ['/data'], environment: { VERSION: version } }),
-    side: server('side', ['a'], {
-      command: ['sleep', '9999'],
-      network_mode: 'service:db',
-      volumes_from: ['db'],
-    }),
-    api: server(version, ['a'], { depends_on: ['db'], env_file: 'api.env', configs: ['text'] }),
-    web: server(version, ['a', 'b'], { depends_on: { api: { condition: 'service_started' } } }),
-  });
-  const projects = ['laptop', 'a', 'b'].map((on) => new DeployedProject(bed, name, { on, compose }));
-  const [outside, ...onHosts] = projects as [DeployedProject, DeployedProject, DeployedProject];
-  const save = (version: string): void => {
-    for (const project of projects) {
-      project.save(services(version), { configs: { text: { content: 'text' } } });
-      project.shell.save('api.env', "PRICE='5$'\n");
-    }
-  };
-  const up = async (): Promise<void> => {
-    for (const { shell } of onHosts) await shell.must('overlayd compose && docker compose up -d --wait');
-  };
-
-  save('v1');
-  await bed.hosts.createNetwork(name);
-  await up();
-  t.strictSame(await outside.deploy(), [], 'from overlayd compose to deploy');
-
-  save('v2');
-  t.strictSame(await onHosts[0].deploy(), [
-    'recreate db a',
-    'replace api a',
-    'recreate side a',
-    'replace web a',
-    'replace web b',
-  ]);
-  const deployed = await outside.containers();
-  t.strictSame(await outside.deploy(), []);
-  await up();
-  t.strictSame(await outside.containers(), deployed, 'from deploy to overlayd compose');
-  await outside.remove();
-}
-
-deployTest('overlayd deploy', async (t) => {
+deployTest('the order of a deployment', async (t) => {
   const bed = await DeployBed.start(t, { hosts: 2 });
-  const checks = [
-    ['the plan, and a migration', checkOrder, new DeployedProject(bed, 'shop', { compose: COMPOSE_2 })],
-    ['services that are recreated in place', checkInPlace, new DeployedProject(bed, 'ports')],
-    ['a refusal comes before every change', checkRefusals, new DeployedProject(bed, 'checks')],
-    ['several containers of one host', checkPace, new DeployedProject(bed, 'paced')],
-    ['an image from a registry', checkPull, new DeployedProject(bed, 'pulled')],
-  ] as const;
-  for (const [title, check, project] of checks) {
-    await t.test(title, (sub) => check(sub, project));
-    await project.remove();
-  }
-  await t.test('one override with Compose 2', (sub) => checkSharedOverride(sub, bed, COMPOSE_2, 'two'));
-  await t.test('one override with the newest Compose', (sub) =>
-    checkSharedOverride(sub, bed, NEWEST_COMPOSE, 'newest'),
+  await new DeployedProject(bed, 'shop', { compose: COMPOSE_2 }).test(
+    t,
+    'the plan, and a migration',
+    checkOrder,
   );
+  await new DeployedProject(bed, 'ports').test(t, 'services that are recreated in place', checkInPlace);
 });

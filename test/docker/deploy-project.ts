@@ -1,4 +1,5 @@
 /** A project on a DeployBed, which a test writes as an object and deploys. */
+import type { Test } from 'tap';
 import type { Finished } from '../../agent/clients/demo/process.ts';
 import type { Step } from '../../agent/clients/deploy/planning/steps.ts';
 import type { DeployBed, DeployShell } from './deploy-bed.ts';
@@ -13,7 +14,7 @@ export interface Listed {
 
 export const checkedBy = (test: string): object => ({
   test,
-  interval: '1s',
+  interval: '2s',
   start_period: '2s',
   retries: 2,
 });
@@ -29,6 +30,13 @@ export function server(text: string, hosts?: readonly string[], more: object = {
     'x-hosts': hosts,
     ...more,
   };
+}
+
+/** Listens after two seconds, and then appends each query of /cgi-bin/add to /www/runs. */
+export function recorder(): object {
+  const record = `#!/bin/sh\necho $$QUERY_STRING >>/www/runs; echo`;
+  const start = `mkdir -p /www/cgi-bin; echo '${record}' >/www/cgi-bin/add; busybox chmod +x /www/cgi-bin/add`;
+  return server('db', ['a'], { command: ['sh', '-c', `sleep 2; ${start}; ${serving('db')[2]}`] });
 }
 
 export class DeployedProject {
@@ -82,6 +90,15 @@ export class DeployedProject {
   /** Such as "a running, b exited". */
   async places(service: string): Promise<string> {
     return (await this.containers(service)).map(({ host, state }) => `${host} ${state}`).join(', ');
+  }
+
+  async test(
+    t: Test,
+    title: string,
+    check: (t: Test, project: DeployedProject) => Promise<void>,
+  ): Promise<void> {
+    await t.test(title, (sub) => check(sub, this));
+    await this.remove();
   }
 
   /** Health checks cost much CPU time. */

@@ -52,7 +52,7 @@ export async function checkData(
     if (!isForced) {
       throw new OverlaydError('OVL_DEPLOY_DATA', message, {
         hint: printable(
-          `${risk.fix} To go on without that data, repeat this command with "--force ${quoted(service.name)}".`,
+          `${risk.fix} Otherwise copy the data that you need, and repeat this command with "--force ${quoted(service.name)}".`,
         ),
       });
     }
@@ -83,7 +83,7 @@ function remount(service: PlacedService, { project, targets }: DataState): Risk 
     const source = lost.type === 'volume' ? `the volume ${lost.source}` : lost.source;
     return {
       text: `its new container on host ${host.name} would no longer have ${source} at ${lost.target}`,
-      fix: 'Give the service that mount again, or first copy the data.',
+      fix: 'Give the service that mount again.',
     };
   }
   return undefined;
@@ -117,9 +117,13 @@ async function relocation(service: PlacedService, state: DataState): Promise<Ris
     .filter((host) => containersOf(service.name, host).length > 0)
     .map(({ link }) => link.name);
   const newcomers = service.hosts.filter((host) => !occupied.includes(host));
+  const named = (hosts: readonly string[]): string =>
+    `${hosts.length > 1 ? 'hosts' : 'host'} ${listedHosts(hosts)}`;
+  const hasBind = service.definition.volumes.some(({ type, read_only }) => type === 'bind' && !read_only);
+  const readOnly = hasBind ? ', or add ":ro" to each mount that it only reads' : '';
   const leaving = (hosts: readonly string[]): Risk => ({
     text: `its data would stay behind on ${listedHosts(hosts)}`,
-    fix: `Keep ${listedHosts(hosts)} in its x-hosts, or first copy the data. A mount that is only read needs ":ro".`,
+    fix: `Keep ${named(hosts)} in its x-hosts${readOnly}.`,
   });
   if (!occupied.every(isWanted)) return leaving(occupied.filter((host) => !isWanted(host)));
   if (newcomers.length === 0 || containersPerHost(service.definition) === 0) return undefined;
@@ -133,7 +137,7 @@ async function relocation(service: PlacedService, state: DataState): Promise<Ris
   if (holders.length > 0 && empty.length > 0) {
     return {
       text: `a copy on ${listedHosts(empty)} would start without the data on ${listedHosts(holders)}`,
-      fix: `Keep only ${listedHosts(holders)} in its x-hosts. A mount that is only read needs ":ro".`,
+      fix: `Keep only ${named(holders)} in its x-hosts${readOnly}.`,
     };
   }
 
