@@ -12,7 +12,7 @@ import { isMissing, readEntry, signatureOf, statsAt } from '../../../compose/mou
 import type { Entry, Tree } from '../../../compose/mounts/tree.ts';
 
 /** The signatures that each path may have, as in the source's record. */
-export type Delivered = ReadonlyMap<string, readonly string[]>;
+type Delivered = ReadonlyMap<string, readonly string[]>;
 
 const ABSENT = '';
 const EMPTY_DIGEST = hash('sha256', '');
