@@ -218,7 +218,19 @@ rootTest('draining', problem, async (t) => {
     sub.equal((await scene.service(0, 'third'))?.members[0]?.state, 'draining');
 
     await hosts.engine(0).docker('restart', 'second', 'third');
-    await scene.untilState('second', 'healthy');
     await scene.untilState('third', 'running');
+    await until(
+      'second is healthy',
+      WAIT_MS,
+      async () => (await hosts.engine(0).inspect('second')).State.Health?.Status === 'healthy',
+    );
+    await scene.untilState('second', 'draining');
+    sub.match(
+      await drain(0, 'second', '--undo'),
+      { status: 0 },
+      'a mark from before the start needs an undo',
+    );
+    await hosts.engine(0).docker('restart', 'second');
+    await scene.untilState('second', 'healthy');
   });
 });

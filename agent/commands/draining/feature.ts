@@ -111,7 +111,11 @@ export class DrainingFeature implements Feature {
     const { endpoints, log } = this.#options;
     const changed = this.#endpointsOf(containers).filter((each) => (each.isDrained === true) !== isDrained);
 
-    endpoints.drainMarks.setWaiting(this.#absentOf(containers), isDrained);
+    const ids = changed.flatMap(({ workload }) => workload?.container?.id ?? []);
+    endpoints.drainMarks.setWaiting(
+      isDrained ? this.#absentOf(containers) : [...containers, ...ids],
+      isDrained,
+    );
     await Promise.all(changed.map(({ id }) => endpoints.update(id, { isDrained: isDrained || undefined })));
 
     for (const container of new Set(changed.map(nameOf)))

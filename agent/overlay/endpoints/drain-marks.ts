@@ -2,7 +2,8 @@
  * Decides which further endpoints of a drained container get the mark `isDrained`.
  *
  * The mark is a field of the endpoint, so it outlasts the daemon and ends with the container's run. A
- * container that has not started has no endpoint, so its ID waits here until the first one appears.
+ * container that has not started has no endpoint, so its ID waits here. The ID stays until the container is
+ * resumed, so a new release that crashes gets no connection after its restart either.
  */
 import { z } from 'zod';
 import { listUnder } from '../../platform/store/state-file.ts';
@@ -10,7 +11,7 @@ import type { StateFile, StateFormat } from '../../platform/store/state-file.ts'
 import type { Endpoint } from './endpoint.ts';
 
 export const FULL_ID = /^[0-9a-f]{64}$/;
-/** Nothing reports the removal of a container that has never run, but no later container has its ID. */
+/** Nothing reports the removal of a container, but no later container has its ID. */
 const WAITING_MAX = 1_024;
 
 export const DRAIN_MARKS_FILE: StateFormat<readonly string[]> = {
@@ -22,7 +23,7 @@ export const DRAIN_MARKS_FILE: StateFormat<readonly string[]> = {
   consequence: 'they get connections when they start',
 };
 
-type MarksFile = Pick<StateFile<readonly string[]>, 'read' | 'write' | 'writeLater'>;
+type MarksFile = Pick<StateFile<readonly string[]>, 'read' | 'write'>;
 
 export class DrainMarks {
   readonly #file: MarksFile | undefined;
@@ -49,14 +50,6 @@ export class DrainMarks {
       this.#waiting.some((id) => hasContainerId(endpoint, id)) ||
       Iterator.from(all).some((other) => other.isDrained === true && isSameRun(endpoint, other))
     );
-  }
-
-  /** Call when an endpoint has been stored. A marked one ends the wait of its container. */
-  handleStored(endpoint: Endpoint): void {
-    if (endpoint.isDrained !== true || !this.#waiting.some((id) => hasContainerId(endpoint, id))) return;
-
-    this.#waiting = this.#waiting.filter((id) => !hasContainerId(endpoint, id));
-    this.#file?.writeLater(this.#waiting, () => undefined);
   }
 }
 

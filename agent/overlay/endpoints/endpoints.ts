@@ -272,7 +272,6 @@ export class Endpoints implements EndpointSource {
       journal.put(endpoint);
       links.open(endpoint);
       this.#endpoints.set(endpoint.id, endpoint);
-      this.drainMarks.handleStored(endpoint);
       await this.#changed.emit({ before, after: endpoint });
       return endpoint;
     } catch (error) {
@@ -349,7 +348,6 @@ export class Endpoints implements EndpointSource {
   #store(before: Endpoint, after: Endpoint): void {
     this.#options.journal.put(after, before);
     this.#endpoints.set(after.id, after);
-    this.drainMarks.handleStored(after);
   }
 
   async #delete(id: string): Promise<void> {

@@ -93,7 +93,7 @@ export const servicesApi = {
     method: 'POST',
     path: '/v1/draining/start',
     summary:
-      'Give containers no new connections until they stop. A full ID may be that of a container that has not started yet',
+      'Give containers no new connections until they stop. A full ID may be that of a container that has not started yet, which stays drained until it is resumed',
     body: containersSchema,
     response: containersSchema,
   }),
