@@ -1,4 +1,4 @@
-/** The settings that `overlayd deploy` refuses, and those with which it paces an update and fetches images. */
+/** The settings that `overlayd deploy` refuses, and those that pace an update and fetch images. */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';
 import tap from 'tap';

@@ -14,7 +14,7 @@ export interface Progress {
 
 export interface LongStep extends Disposable {
   /** The latest news replace those that have not been printed yet. */
-  report(news: string): void;
+  readonly report: (news: string) => void;
 }
 
 export function progressOf({ err }: Pick<CliContext, 'err'>): Progress {
