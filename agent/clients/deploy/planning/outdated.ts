@@ -94,7 +94,7 @@ export function selecting(
   ];
 }
 
-/** Returns whether `up` would leave a container as it is. Output that is not understood means that it would not. */
+/** Returns whether `up` would leave a container as it is. Unknown output means that it would not. */
 export async function dryRun(
   { compose }: HostView,
   selection: readonly string[],

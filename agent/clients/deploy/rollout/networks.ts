@@ -1,4 +1,4 @@
-/** Creates the missing networks of a deployment, and waits until each host's Docker has those that it needs. */
+/** Creates the missing networks, and waits until each host's Docker has those that it needs. */
 import { setTimeout as sleep } from 'node:timers/promises';
 import { monotonicMs } from '../../../platform/base/clock.ts';
 import { OverlaydError } from '../../../platform/base/errors.ts';

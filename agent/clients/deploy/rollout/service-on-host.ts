@@ -84,8 +84,8 @@ export class ServiceOnHost {
     return this.#up('recreate', async (view) => {
       const dependencies = withDependencies(view.enabled, [this.#name]).slice(0, -1);
       const others = dependencies.flatMap(({ name }) => containersOf(name, view));
-      const areKept =
-        others.length === 0 || others.every(await dryRun(view, selecting(view, this.#name, true)));
+      const isKept = others.length > 0 ? await dryRun(view, selecting(view, this.#name, true)) : undefined;
+      const areKept = isKept === undefined || others.every(isKept);
       return ['--no-start', '--force-recreate', ...selecting(view, this.#name, areKept, count)];
     });
   }

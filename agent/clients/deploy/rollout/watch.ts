@@ -25,8 +25,8 @@ interface Baseline {
 }
 
 /**
- * `before` is the container as it was before its start, or at the start of the wait. `isFirstStart` means that
- * no container of the service was running. Throws OverlaydError.
+ * `before` is the container as it was before its start, or at the start of the wait. `isFirstStart` means
+ * that no container of the service was running. Throws OverlaydError.
  */
 export async function awaitSound(
   place: ServiceOnHost,

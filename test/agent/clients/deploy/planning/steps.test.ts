@@ -1,4 +1,4 @@
-/** The step that a service needs, for each state in which an interrupted deployment can leave its containers. */
+/** The step that a service needs, for each state that an interrupted deployment can leave. */
 import tap from 'tap';
 import type { ProjectContainer } from '../../../../../agent/clients/compose/engine/containers.ts';
 import { describeStep, stepsOf } from '../../../../../agent/clients/deploy/planning/steps.ts';
