@@ -34,7 +34,7 @@ const DEBIAN = fileURLToPath(new URL('.cache/debian13/root', PROGRAM_ROOT));
 const INSTALL = 'DEBIAN_FRONTEND=noninteractive apt-get install -y --no-download --no-install-recommends';
 
 const UFW: Firewall = {
-  opening: (output) => /Run "(ufw [^"]+)"/.exec(output)?.[1],
+  opening: (output) => /Run\s+"(ufw [^"]+)"/.exec(output)?.[1],
   async install(t, host) {
     await shell(host, `${INSTALL} ufw && ufw allow ssh && ufw enable`);
     t.match(await shell(host, 'ufw status verbose'), 'deny (incoming)', 'ufw blocks all other ports');
@@ -47,7 +47,7 @@ const UFW_AS_IN_README: Firewall = {
 };
 
 const FIREWALLD: Firewall = {
-  opening: (output) => /Run "(firewall-cmd [^"]+)"/.exec(output)?.[1],
+  opening: (output) => /Run\s+"(firewall-cmd [^"]+)"/.exec(output)?.[1],
   async install(t, host) {
     await shell(host, `${INSTALL} firewalld network-manager`);
     const ipv4 = `ip4 ${host.host.ipv4}/24 gw4 "$(ip route show default | cut -d' ' -f3)"`;
