@@ -40,8 +40,8 @@ const POLL_MS = 200;
 const REPLACEMENT_MS = { known: 10_000, unknown: 3_000 };
 /** The time in which hosts update their tables, and the connections that they have begun arrive. */
 const SETTLE_MS = 1_000;
-/** Traefik applies at most one change in two seconds. */
-const PROXY_RELOAD_MS = 3_000;
+/** Traefik applies at most one change in two seconds, and takes further seconds on a busy host. */
+const PROXY_RELOAD_MS = 5_000;
 /** The time that requests get in a container whose connections cannot be read. */
 const UNOBSERVED_MS = 10_000;
 

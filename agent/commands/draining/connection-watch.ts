@@ -14,14 +14,16 @@ import type { Log } from '../../platform/base/log.ts';
 import { AF_INET, AF_INET6 } from '../../platform/io/libc.ts';
 import { askOn, queryOn } from '../../platform/io/netlink/netlink.ts';
 import {
+  closedConnectionsRequest,
   connectionRequest,
   connectionsRequest,
   listenerOf,
   listenersRequest,
   resetRequest,
+  tcpEndsOf,
   tcpSocketOf,
 } from '../../platform/io/sockets/sock-diag.ts';
-import type { TcpSocket } from '../../platform/io/sockets/sock-diag.ts';
+import type { TcpEnds, TcpSocket } from '../../platform/io/sockets/sock-diag.ts';
 import type { Namespaces } from '../../runtimes/attachments/namespaces.ts';
 import { Conversation } from './conversation.ts';
 
@@ -46,6 +48,8 @@ const READ_EVERY_MS = 2;
 const PAUSE_FACTOR = 4;
 /** A connection still counts for this long after its end, because its client may come back. */
 const LINGER_MS = 1_000;
+/** A busy server has many closed connections, so they are read less often. */
+const READ_CLOSED_EVERY_MS = 250;
 
 export class ConnectionWatch {
   /** Resolves to whether the connections can be read, after the first reading. */
@@ -54,6 +58,8 @@ export class ConnectionWatch {
   readonly #watched = new Map<string, Watched>();
   /** The ports on which the container has listened. */
   readonly #ports = new Set<number>();
+  /** The closed connections at their last reading. */
+  #closed: { readonly keys: ReadonlySet<string>; readonly atMs: number } | undefined;
   #resets = false;
   #endMs = monotonicMs() + LEASE_MS;
   #hasEnded = false;
@@ -123,11 +129,23 @@ export class ConnectionWatch {
       }));
       if (this.#counts(netlink, socket, watched.conversation)) watched.openMs = nowMs;
     }
+    if (nowMs - (this.#closed?.atMs ?? -Infinity) >= READ_CLOSED_EVERY_MS) this.#readClosed(netlink, nowMs);
     for (const [key, { openMs }] of this.#watched) if (nowMs - openMs > LINGER_MS) this.#watched.delete(key);
   }
 
+  /** Finds the connections that have begun and ended between two readings, as those of a late proxy may. */
+  #readClosed(netlink: number, nowMs: number): void {
+    const inbound = dump(netlink, closedConnectionsRequest)
+      .map(tcpEndsOf)
+      .filter((each) => this.#isInbound(each));
+    const keys = new Set(inbound.map(({ id }) => toHex(id)));
+    for (const key of keys.difference(this.#closed?.keys ?? keys))
+      this.#watched.getOrInsert(key, { conversation: new Conversation(), openMs: nowMs });
+    this.#closed = { keys, atMs: nowMs };
+  }
+
   /** A health check connects from the container itself. */
-  #isInbound({ address, port, peer }: TcpSocket): boolean {
+  #isInbound({ address, port, peer }: TcpEnds): boolean {
     const { ips } = this.#options;
     return this.#ports.has(port) && ips.includes(bytesToIp(address)!) && !ips.includes(bytesToIp(peer)!);
   }

@@ -80,4 +80,19 @@ async function drainOld(t: Test, program?: string): Promise<void> {
 
   await traffic.reaches('new');
   t.strictSame((await traffic.outcomes()).failures, []);
+  await traffic.stop();
+  if (program !== undefined) return;
+
+  // This client ignores the drain, and each of its connections is too short for most readings.
+  const [service] = await b.ask(servicesApi.show, {
+    parameters: { name: 'new' },
+    query: { network: 'green' },
+  });
+  const url = `http://${service!.members[0]!.addresses[0]}/`;
+  const late = new HttpTraffic(t, (argv) => client.spawn(argv), [
+    { title: 'late', url, isKept: false, pauseMs: 100 },
+  ]);
+  await late.reaches('new');
+  const unfinished = await daemons[1]!.client('services', 'drain', 'app', '--force', '--timeout', '5s');
+  t.match(unfinished, { status: 1, stderr: /still in use/ }, 'short connections keep a drain waiting');
 }

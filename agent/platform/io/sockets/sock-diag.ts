@@ -40,6 +40,8 @@ const INFO = {
 } as const;
 /** ESTABLISHED, FIN_WAIT1, CLOSE_WAIT and LAST_ACK, in which a socket may still have data to deliver. */
 const OPEN_STATES = (1 << 1) | (1 << 4) | (1 << 8) | (1 << 9);
+/** FIN_WAIT2 and TIME_WAIT, in which a socket stays for a minute after its owner has closed it first. */
+const CLOSED_STATES = (1 << 5) | (1 << 6);
 
 /** The state of a TCP connection. Its times have the resolution of the kernel's tick, which is 1 to 10 ms. */
 export interface TcpActivity {
@@ -59,7 +61,9 @@ export interface TcpActivity {
   readonly minRttMs: number;
 }
 
-export interface TcpSocket extends TcpActivity {
+export interface TcpSocket extends TcpEnds, TcpActivity {}
+
+export interface TcpEnds {
   readonly family: number;
   /** The struct inet_diag_sockid, whose cookie no later socket has. */
   readonly id: Uint8Array;
@@ -95,6 +99,12 @@ export function connectionsRequest(family: number): Uint8Array {
   return tcpRequest(SOCK_DIAG_BY_FAMILY, NLM_F_DUMP, { family, id: new Uint8Array(SOCKID_BYTES) });
 }
 
+/** Asks for the TCP connections that this side has closed lately. */
+export function closedConnectionsRequest(family: number): Uint8Array {
+  const any = { family, id: new Uint8Array(SOCKID_BYTES) };
+  return tcpRequest(SOCK_DIAG_BY_FAMILY, NLM_F_DUMP, any, CLOSED_STATES);
+}
+
 export function connectionRequest(socket: TcpSocket): Uint8Array {
   return tcpRequest(SOCK_DIAG_BY_FAMILY, 0, socket);
 }
@@ -108,9 +118,23 @@ function tcpRequest(
   type: number,
   flags: number,
   { family, id }: Pick<TcpSocket, 'family' | 'id'>,
+  states = OPEN_STATES,
 ): Uint8Array {
   const head = Uint8Array.of(family, PROTOCOL_NUMBERS.tcp, 1 << (INET_DIAG_INFO - 1), 0);
-  return netlinkRequestOf(type, flags, [head, u32Bytes(OPEN_STATES), id]);
+  return netlinkRequestOf(type, flags, [head, u32Bytes(states), id]);
+}
+
+/** Reads one message of the response, also for a socket that has closed. */
+export function tcpEndsOf(body: Uint8Array): TcpEnds {
+  const family = body[0]!;
+  const addressAt = (at: number): Uint8Array => body.subarray(at, at + (family === AF_INET ? 4 : 16));
+  return {
+    family,
+    id: body.subarray(AT.id, AT.id + SOCKID_BYTES),
+    address: addressAt(AT.address),
+    port: viewOf(body).getUint16(AT.port),
+    peer: addressAt(AT.peer),
+  };
 }
 
 /** Reads one message of the response. Returns undefined for a socket that has closed. */
@@ -118,16 +142,10 @@ export function tcpSocketOf(body: Uint8Array): TcpSocket | undefined {
   const info = bytesAttribute(body.subarray(AT.attributes), INET_DIAG_INFO);
   if (info === undefined || info.length < INFO.end) return undefined;
 
-  const family = body[0]!;
-  const addressAt = (at: number): Uint8Array => body.subarray(at, at + (family === AF_INET ? 4 : 16));
   const view = viewOf(info);
   const read = (field: keyof typeof INFO): number => view.getUint32(INFO[field], true);
   return {
-    family,
-    id: body.subarray(AT.id, AT.id + SOCKID_BYTES),
-    address: addressAt(AT.address),
-    port: viewOf(body).getUint16(AT.port),
-    peer: addressAt(AT.peer),
+    ...tcpEndsOf(body),
     lastSentMs: read('lastSent'),
     lastReceivedMs: read('lastReceived'),
     lastAckMs: read('lastAck'),

@@ -22,7 +22,7 @@ void tap.test('help of every verb, examples first', async (t) => {
     lines.match(/(?<=^ {2})[a-z-]+/gm)?.join(' '),
   ]);
   t.strictSame(groups.slice(2), [
-    ['Everyday', 'status networks containers services compose peers doctor'],
+    ['Everyday', 'status networks containers services deploy compose peers doctor'],
     ['Add and remove hosts', 'init invite join leave claim-state'],
     ["Keep the cluster's set-up in a file", 'apply export'],
     ['Control who may talk to whom', 'flows policy'],
