@@ -1,8 +1,8 @@
 /**
- * Compares `overlayd deploy` of an unchanged project with one `docker compose up` over SSH. Needs root, and
- * the programs of the tests in test/docker/deploy-*.test.ts.
+ * Compares `overlayd deploy` of an unchanged project with one `docker compose up` over SSH. Needs root,
+ * Docker 25 or newer, and the programs that the tests in test/docker/deploy-*.test.ts fetch.
  *
- *   node build/bench/deploy.js [--services 10,40] [--rounds N]
+ *   sudo npm run bench:deploy -- [--services 10,40] [--rounds N]
  *
  * The deployment spreads the services over three hosts, and Compose runs them all on one. Each service has a
  * health check and a mounted file. All hosts share this machine, so both figures include their CPU time.
@@ -39,7 +39,8 @@ async function measure(bed: DeployBed, count: number): Promise<string[]> {
   const spread = projectOf(bed, `spread${count}`, count, { volumes: ['./file:/file:ro'] });
   const plain = projectOf(bed, `plain${count}`, count, { volumes: ['/etc/hosts:/file:ro'] });
   const first = await seconds(spread, DEPLOY);
-  await plain.must(`${UP} --wait`);
+  // Compose logs in once for each concurrent request, and sshd refuses more than ten logins at a time.
+  await plain.must(`COMPOSE_PARALLEL_LIMIT=4 ${UP} --wait`);
 
   const rounds: [number, number][] = [];
   while (rounds.length < Number(values.rounds))
