@@ -6,6 +6,7 @@
  */
 import { execFile, spawn } from 'node:child_process';
 import type { ChildProcess, StdioOptions } from 'node:child_process';
+import { isAbsolute } from 'node:path';
 import { parse } from 'yaml';
 import { z } from 'zod';
 import { OverlaydError } from '../../platform/base/errors.ts';
@@ -15,6 +16,13 @@ import { printable } from '../../platform/cli/output.ts';
 type Environment = Readonly<Record<string, string | undefined>>;
 
 const CANDIDATES = [['docker', 'compose'], ['docker-compose'], ['podman', 'compose']] as const;
+/** This form of the command asks no engine. */
+const PLUGIN_PATH = [
+  'docker',
+  'info',
+  '--format',
+  '{{range .ClientInfo.Plugins}}{{if and (eq .Name "compose") (not .Err)}}{{.Path}}{{end}}{{end}}',
+];
 /** A project may include files from other machines. */
 const TIMEOUT_MS = 60_000;
 const OUTPUT_MAX_BYTES = 64 * 1024 * 1024;
@@ -44,8 +52,8 @@ export class ComposeProgram {
   readonly #argv: readonly string[];
   readonly #environment: Environment;
 
-  private constructor(argv: readonly string[], environment: Environment) {
-    this.name = argv.join(' ');
+  private constructor(name: string, argv: readonly string[], environment: Environment) {
+    this.name = name;
     this.#argv = argv;
     this.#environment = environment;
   }
@@ -55,11 +63,14 @@ export class ComposeProgram {
     // Podman would put a banner before each error.
     const environment = { ...callers, PODMAN_COMPOSE_WARNING_LOGS: 'false' };
     let refusal: OverlaydError | undefined;
-    for (const argv of CANDIDATES) {
+    // Docker's client starts a plugin twice for each command, which takes 2.5 times as long as a direct call.
+    const plugin = (await execute(PLUGIN_PATH, environment)).stdout.trim();
+    for (const argv of [...(isAbsolute(plugin) ? [[plugin]] : []), ...CANDIDATES]) {
+      const name = argv[0] === plugin ? 'docker compose' : argv.join(' ');
       const { stdout, failure } = await execute([...argv, 'version'], environment);
       if (failure !== undefined) continue;
-      const problem = versionProblem(argv.join(' '), stdout);
-      if (problem === undefined) return new ComposeProgram(argv, environment);
+      const problem = versionProblem(name, stdout);
+      if (problem === undefined) return new ComposeProgram(name, argv, environment);
       refusal ??= problem;
     }
     throw (
@@ -74,7 +85,7 @@ export class ComposeProgram {
   on(dockerSocket: string): ComposeProgram {
     const others = { DOCKER_CONTEXT: undefined, DOCKER_TLS_VERIFY: undefined, DOCKER_CERT_PATH: undefined };
     const environment = { ...this.#environment, ...others, DOCKER_HOST: `unix://${dockerSocket}` };
-    return new ComposeProgram(this.#argv, environment);
+    return new ComposeProgram(this.name, this.#argv, environment);
   }
 
   /** Starts any command of Compose, without a time limit. */
