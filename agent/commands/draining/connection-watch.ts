@@ -15,6 +15,7 @@ import { AF_INET, AF_INET6 } from '../../platform/io/libc.ts';
 import { askOn, queryOn } from '../../platform/io/netlink/netlink.ts';
 import {
   closedConnectionsRequest,
+  closedForMs,
   connectionRequest,
   connectionsRequest,
   listenerOf,
@@ -48,8 +49,6 @@ const READ_EVERY_MS = 2;
 const PAUSE_FACTOR = 4;
 /** A connection still counts for this long after its end, because its client may come back. */
 const LINGER_MS = 1_000;
-/** A busy server has many closed connections, so they are read less often. */
-const READ_CLOSED_EVERY_MS = 250;
 
 export class ConnectionWatch {
   /** Resolves to whether the connections can be read, after the first reading. */
@@ -58,8 +57,6 @@ export class ConnectionWatch {
   readonly #watched = new Map<string, Watched>();
   /** The ports on which the container has listened. */
   readonly #ports = new Set<number>();
-  /** The closed connections at their last reading. */
-  #closed: { readonly keys: ReadonlySet<string>; readonly atMs: number } | undefined;
   #resets = false;
   #endMs = monotonicMs() + LEASE_MS;
   #hasEnded = false;
@@ -129,19 +126,21 @@ export class ConnectionWatch {
       }));
       if (this.#counts(netlink, socket, watched.conversation)) watched.openMs = nowMs;
     }
-    if (nowMs - (this.#closed?.atMs ?? -Infinity) >= READ_CLOSED_EVERY_MS) this.#readClosed(netlink, nowMs);
     for (const [key, { openMs }] of this.#watched) if (nowMs - openMs > LINGER_MS) this.#watched.delete(key);
+    if (this.#watched.size === 0) this.#readClosed(netlink, nowMs);
   }
 
-  /** Finds the connections that have begun and ended between two readings, as those of a late proxy may. */
+  /**
+   * Finds the connections that have begun and ended between two readings, as those of a late proxy may. A
+   * busy server has thousands of closed ones, which would delay the readings of its open connections.
+   */
   #readClosed(netlink: number, nowMs: number): void {
-    const inbound = dump(netlink, closedConnectionsRequest)
-      .map(tcpEndsOf)
-      .filter((each) => this.#isInbound(each));
-    const keys = new Set(inbound.map(({ id }) => toHex(id)));
-    for (const key of keys.difference(this.#closed?.keys ?? keys))
-      this.#watched.getOrInsert(key, { conversation: new Conversation(), openMs: nowMs });
-    this.#closed = { keys, atMs: nowMs };
+    for (const body of dump(netlink, closedConnectionsRequest)) {
+      const ageMs = closedForMs(body);
+      const ends = ageMs >= 0 && ageMs < LINGER_MS ? tcpEndsOf(body) : undefined;
+      if (ends === undefined || !this.#isInbound(ends)) continue;
+      this.#watched.set(toHex(ends.id), { conversation: new Conversation(), openMs: nowMs - ageMs });
+    }
   }
 
   /** A health check connects from the container itself. */

@@ -16,6 +16,7 @@ const AT = {
   port: 4,
   address: 8,
   peer: 24,
+  expires: 52,
   queued: 56,
   backlog: 60,
   inode: 68,
@@ -42,6 +43,7 @@ const INFO = {
 const OPEN_STATES = (1 << 1) | (1 << 4) | (1 << 8) | (1 << 9);
 /** FIN_WAIT2 and TIME_WAIT, in which a socket stays for a minute after its owner has closed it first. */
 const CLOSED_STATES = (1 << 5) | (1 << 6);
+const CLOSED_MS = 60_000;
 
 /** The state of a TCP connection. Its times have the resolution of the kernel's tick, which is 1 to 10 ms. */
 export interface TcpActivity {
@@ -122,6 +124,11 @@ function tcpRequest(
 ): Uint8Array {
   const head = Uint8Array.of(family, PROTOCOL_NUMBERS.tcp, 1 << (INET_DIAG_INFO - 1), 0);
   return netlinkRequestOf(type, flags, [head, u32Bytes(states), id]);
+}
+
+/** The time since a socket was closed. It is too high if `tcp_fin_timeout` is lower than its default. */
+export function closedForMs(body: Uint8Array): number {
+  return CLOSED_MS - viewOf(body).getUint32(AT.expires, true);
 }
 
 /** Reads one message of the response, also for a socket that has closed. */
