@@ -33,6 +33,8 @@ const app = (release: string, hosts: string[], more: object = {}): object => ({
   healthcheck: { ...checkedBy(PLAIN_SERVER.healthCheck), interval: '1s', retries: 100 },
   ports: [`${MESH_PORT}:80`],
   restart: 'always',
+  // This is also the limit of a drain, which a busy machine must not reach.
+  stop_grace_period: '100s',
   labels: {
     'traefik.enable': 'true',
     'traefik.http.routers.app.rule': 'PathPrefix(`/`)',
