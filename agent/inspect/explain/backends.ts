@@ -92,7 +92,7 @@ export async function withBackends(
   });
   if (backends.length === 0) return explanation;
 
-  // A container's packet to its own address never reaches the network, so another backend stands in for it.
+  // A packet to its own address never leaves a container, so the trace starts at another backend.
   const trySource = async (): Promise<Tried> => {
     const other = backends.find(({ address, state }) => address !== from && state !== 'gone');
     const tried = await attempt(trace, other?.address ?? from, other === undefined ? to : from);

@@ -93,7 +93,7 @@ class Schedule {
     });
   }
 
-  /** A dependency without a change passes on the wait for its own dependencies that have one. */
+  /** If a dependency has no change, this waits for the changes of its own dependencies. */
   async #awaitDependencies({ facts }: ServiceRun, isIndirect = false): Promise<void> {
     for (const [name, { condition = 'service_started', required }] of facts.service.definition.depends_on) {
       const other = this.#runs.get(name);
