@@ -9,7 +9,7 @@ import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
 import { missing } from '../netns/support/guard.ts';
 import { MAIN_TEST_FILES } from './changes.ts';
 import { DURATIONS_FILE } from './durations.ts';
-import { CORE_FILES, overdueLanding, planGate } from './gate.ts';
+import { BUDGET_CPU_SECONDS, CORE_FILES, overdueLanding, planGate } from './gate.ts';
 import { jobName, jobsOf } from './suites.ts';
 
 const FULL = jobsOf('full', fileURLToPath(PROGRAM_ROOT));
@@ -18,6 +18,9 @@ const needsGit = { skip: missing(['git']) ?? false };
 
 const without = (names: readonly string[], others: readonly string[]) =>
   names.filter((name) => !others.includes(name));
+
+const recordsOf = (names: readonly string[], seconds: number) =>
+  JSON.stringify(Object.fromEntries(names.map((name) => [name, [seconds, seconds]])));
 
 function repository(t: Test) {
   const root = t.testdir();
@@ -72,18 +75,37 @@ void tap.test('a second try runs every job of the first', needsGit, async (t) =>
   shell('git revert --no-edit HEAD');
   t.strictSame(without(first, gate()), [], 'the fix may be a revert');
 
-  commit({ [DURATIONS_FILE]: JSON.stringify(Object.fromEntries(ALL.map((name) => [name, [99, 99]]))) });
+  commit({ [DURATIONS_FILE]: recordsOf(first.slice(0, 10), 99) });
   t.strictSame(without(first, gate()), [], 'it may renew the records');
   t.equal(overdueLanding(root), undefined);
 
   shell('for each in $(seq 60); do git commit -q --allow-empty -m test; done');
-  t.strictSame(without(first, gate()), [], 'it may take many commits');
-  t.not(without(gate(), first).length, 0, 'another share joins then');
+  t.strictSame(gate().toSorted(), first.toSorted(), 'it may take many commits, which add no job');
 
   const [, fix = ''] = /run "(.*)"/.exec(overdueLanding(root)!)!;
   shell(fix.replace('COMMIT', 'HEAD'));
   commit();
-  t.equal(overdueLanding(root), undefined, 'the printed command ends the growth');
+  t.equal(overdueLanding(root), undefined, 'the printed command ends the reminder');
+});
+
+void tap.test('large changes shorten the share, so that the gate ends in time', needsGit, async (t) => {
+  const { root, commit, gate } = repository(t);
+  const before = gate();
+  const changed = without(ALL, before).filter((name) => name.endsWith('.ts'))[0]!;
+  const slowest = before.at(-1)!;
+  const change = (cpuSeconds: number) => {
+    const records = { ...JSON.parse(recordsOf(ALL, 1)), [slowest]: [50, 50], [changed]: [cpuSeconds, 1] };
+    commit({ [changed]: `check(${cpuSeconds});`, [DURATIONS_FILE]: JSON.stringify(records) });
+  };
+
+  change(BUDGET_CPU_SECONDS - before.length);
+  t.strictSame(without(before, gate()), [slowest], 'the slowest job of the share gives way');
+  t.match(planGate(FULL, root).summary, `They need ${BUDGET_CPU_SECONDS - 1} CPU seconds`);
+
+  change(BUDGET_CPU_SECONDS);
+  t.match(planGate(FULL, root).summary, ' and 0 of the ');
+  t.ok(gate().includes(changed), 'a changed test always runs');
+  t.ok(gate().includes('test/proto/backoff.test.ts'), 'so does the core');
 });
 
 void tap.test('a move or a changed import selects no test, but an edit does', needsGit, async (t) => {
