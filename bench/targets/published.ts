@@ -25,20 +25,20 @@ interface Row {
   readonly run: TargetsResult;
 }
 
-/** The README's rows, beginning with the default settings. A higher ratio is always better. */
+/** The README's rows, which have the default settings. A higher ratio is always better. */
 const HEADLINES = [
   'encrypted-gro/tcp1',
   'encrypted-wireguard/tcp1',
   'apps-encrypted/nginx',
   'apps-wireguard/nginx',
-  'apps-wireguard/redis50',
-  'hosts/tcp1',
-  'apps/nginx',
-  'service/vip-connects',
 ];
 /** The rows of the page of benchmarks. The other comparisons serve the development of overlayd. */
 export const PUBLISHED: readonly string[] = [
   ...HEADLINES,
+  'apps-wireguard/redis50',
+  'hosts/tcp1',
+  'apps/nginx',
+  'service/vip-connects',
   'hosts/rtt',
   'hosts/connects',
   'service/vip-tcp1',
