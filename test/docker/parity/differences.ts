@@ -5,6 +5,7 @@
  */
 export interface Difference {
   readonly what: string;
+  /** Why the difference is intended. The manual omits it. */
   readonly reason: string;
 }
 

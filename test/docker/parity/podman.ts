@@ -1,7 +1,7 @@
 /**
  * The table of scenarios as it applies to Podman, whose bridge network is not quite like Docker's. The
  * section "Differences from a bridge network" of docs/reference/podman.md lists each difference that a row
- * shows.
+ * shows, unless docs/reference/docker.md has it.
  */
 import { DIFFERENCES } from './differences.ts';
 import type { Difference } from './differences.ts';

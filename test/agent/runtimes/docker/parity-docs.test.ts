@@ -8,26 +8,28 @@ import { TABLE } from '../../../docker/parity/table.ts';
 
 const rows = Object.values(TABLE).flatMap((scenarios) => scenarios.flatMap((scenario) => scenario.rows));
 
-function listedIn(document: string): object[] {
+/** The first cell of each row and each item of a list in the section, sorted. */
+function listedIn(document: string): string[] {
   const page = readFileSync(new URL(document, PROGRAM_ROOT), 'utf8');
   const section = page.split(/^## /m).find((text) => text.startsWith('Differences from a bridge network'));
-  const lines = (section ?? '').split('\n').filter((line) => line.startsWith('|'));
-  return lines.slice(2).map((line) => {
-    const [, what, reason] = line.split('|').map((cell) => cell.trim());
-    return { what, reason };
-  });
+  const lines = (section ?? '').replaceAll('\n  ', ' ').split('\n');
+  const tableRows = lines.filter((line) => line.startsWith('|')).slice(2);
+  const items = lines.filter((line) => line.startsWith('- ')).map((line) => line.slice(2));
+  return [...tableRows.map((row) => row.split('|')[1]!.trim()), ...items].sort();
 }
 
-void tap.test('docs/reference/docker.md lists each difference with its reason', async (t) => {
-  t.strictSame(listedIn('docs/reference/docker.md'), Object.values(DIFFERENCES));
+const ofDocker = new Set<string>(Object.values(DIFFERENCES).map(({ what }) => what));
+
+void tap.test('docs/reference/docker.md lists each difference', async (t) => {
+  t.strictSame(listedIn('docs/reference/docker.md'), [...ofDocker].sort());
 });
 
-void tap.test("docs/reference/podman.md lists the differences that Podman's rows show", async (t) => {
+void tap.test("docs/reference/podman.md lists the further differences that Podman's rows show", async (t) => {
   const scenarios = Object.values(TABLE).flat();
-  const shown = scenarios.flatMap((each) => onPodman(each).rows.flatMap(({ differs }) => differs?.by ?? []));
-  const asText = (differences: readonly object[]): string[] =>
-    [...new Set(differences.map((each) => JSON.stringify(each)))].sort();
-  t.strictSame(asText(listedIn('docs/reference/podman.md')), asText(shown));
+  const shown = scenarios.flatMap((each) =>
+    onPodman(each).rows.flatMap(({ differs }) => differs?.by.what ?? []),
+  );
+  t.strictSame(listedIn('docs/reference/podman.md'), [...new Set(shown).difference(ofDocker)].sort());
   const keys = scenarios.flatMap((each) => each.rows.map(({ name }) => `${each.name}/${name}`));
   t.strictSame(
     Object.keys(CHANGES).filter((key) => !keys.includes(key)),
