@@ -74,7 +74,7 @@ export function metricsPage(): string {
       '```',
     ].join('\n'),
     'Each host must serve its metrics at an address that Prometheus reaches, for example `metrics-addr: 192.0.2.10:9472`. Check [what others see there](status-page.md#who-sees-what).',
-    '- Alerts: [overlayd.rules.yml](../../packaging/prometheus/overlayd.rules.yml), for `rule_files`. They report hosts that are down or [cautious](../guides/monitoring.md#stalls-and-late-hosts), clusters that are split, ' +
-      'dropped frames, lossy or relayed paths, [services without backends](services.md#a-service-without-backends), and networks short of addresses.\n- Dashboard: import [overlayd.json](../../packaging/grafana/overlayd.json) in Grafana.',
+    'Add [overlayd.rules.yml](../../packaging/prometheus/overlayd.rules.yml) to the `rule_files` of Prometheus. Its alerts report hosts that are down or [overloaded](../guides/monitoring.md#stalls-and-late-hosts), clusters that are split, ' +
+      'dropped frames, lossy or relayed paths, services without backends, and networks short of addresses. For a dashboard, import [overlayd.json](../../packaging/grafana/overlayd.json) in Grafana.',
   ].join('\n\n');
 }
