@@ -7,10 +7,17 @@ import type { Command } from 'commander';
 import { VERSION } from '../platform/base/version.ts';
 import { EXIT } from '../platform/cli/context.ts';
 import { buildProgram } from '../program.ts';
-import { EXIT_CODES } from './cli.ts';
 
 /** A marker for the position of the options in a command's help text. */
 const OPTIONS = '\0';
+const EXIT_CODES: Readonly<Record<keyof typeof EXIT, string>> = {
+  good: 'good',
+  failed: 'failed or degraded',
+  usage: 'invalid usage',
+  unreachable: 'the daemon cannot be reached',
+  notPermitted: 'not permitted',
+  notFound: 'not found',
+};
 const FILES = {
   '/etc/overlayd/overlayd.yaml': 'configuration of the service',
   '/run/overlayd/overlayd.sock': 'admin socket',

@@ -9,25 +9,21 @@ import { jsonText } from '../platform/cli/output.ts';
 import { renderReference } from '../platform/config/reference.ts';
 import { jsonSchema } from '../clients/cluster-file/schema.ts';
 import { ROUTE_SPECS } from '../run/routes.ts';
-import { cliPage } from './cli.ts';
 import { configurationPage } from './configuration.ts';
+import { dropReasonsModule, dropReasonsPage } from './drop-reasons.ts';
 import { metricsPage } from './metrics.ts';
 import { networkOptionsPage } from './network-options.ts';
-import { dropReasonsModule, dropReasonsPage, findingsPage, troubleshootingPage } from './troubleshooting.ts';
 
 const NOTE = '<!-- Generated from the code by "npm run docs". -->\n\n';
 
-export async function renderPages(): Promise<ReadonlyMap<string, string>> {
+export function renderPages(): ReadonlyMap<string, string> {
   const page = (text: string): string => `${NOTE}${text}\n`;
   const reasons = readFileSync(new URL('core-wasm/memory/reason.ts', PROGRAM_ROOT), 'utf8');
 
   return new Map([
-    ['docs/reference/cli.md', page(await cliPage())],
     ['docs/reference/configuration.md', page(configurationPage())],
     ['docs/reference/network-options.md', page(networkOptionsPage())],
     ['docs/reference/metrics.md', page(metricsPage())],
-    ['docs/guides/troubleshooting.md', page(troubleshootingPage())],
-    ['docs/reference/findings.md', page(findingsPage())],
     ['docs/reference/drop-reasons.md', page(dropReasonsPage(reasons))],
     ['agent/platform/base/findings/drop-reasons.ts', dropReasonsModule(reasons)],
     ['agent/platform/api/openapi.json', jsonText(openApiDocument(ROUTE_SPECS))],

@@ -13,9 +13,7 @@ const ROOT = fileURLToPath(PROGRAM_ROOT);
 const MAY_PRINT =
   /^(?!\s*(?:\/?\*|\/\/|import )).*(?:--[a-z]|overlayd |OVERLAYD_|setting\(|setAndRestart\(|cure|hint|fix\b|["'`](?:docker|systemctl|ip) )/m;
 /** These are sources of generated pages, which are checked as pages. */
-const MARKDOWN_SOURCES = /^agent\/(reference\/|platform\/base\/findings\/(checks|drop-reasons)\.ts)/;
-/** This page is the help, which is checked in its source. */
-const HELP_PAGE = 'docs/reference/cli.md';
+const MARKDOWN_SOURCES = /^agent\/(reference\/|platform\/base\/findings\/drop-reasons\.ts)/;
 
 function filesIn(directory: string, recursive = true): string[] {
   return readdirSync(join(ROOT, directory), { recursive, withFileTypes: true })
@@ -33,7 +31,7 @@ for (const file of [...filesIn('agent'), ...filesIn('proto')]) {
 }
 for (const file of [...filesIn('packaging'), ...filesIn('examples')]) audit.script(file, read(file));
 for (const file of [...filesIn('.', false), ...filesIn('docs')])
-  if (file.endsWith('.md') && file !== HELP_PAGE) audit.page(file, read(file));
+  if (file.endsWith('.md')) audit.page(file, read(file));
 
 void tap.test(
   'all printed commands parse, and messages name only flags that their readers have',

@@ -1,7 +1,6 @@
-/** Types the commands of a transcript of the manual, and compares their output with the printed one. */
+/** Types the commands of a transcript, and compares their output with the recorded one. */
 import type { Test } from 'tap';
 import { until } from '../../agent/clients/demo/process.ts';
-import type { Transcript } from '../../agent/reference/transcripts.ts';
 import { OverlaydError } from '../../agent/platform/base/errors.ts';
 import type { Terminal } from './terminal.ts';
 
@@ -9,7 +8,7 @@ const WAIT_MS = 45_000;
 const COLUMNS = 100;
 const PROMPT = /^(?=h\d# )/m;
 const TIME = /\d{4}-\d\d-\d\dT[\d:]+Z/g;
-/** These notes of the doctor depend on the machine, and the page says that it omits them. */
+/** These notes of the doctor depend on the machine, so transcripts omit them. */
 const MACHINE_NOTES = /^\[info\] +(?:fast-path|kernel): .*\n(?: +.*\n)*/gm;
 
 const comparable = (output: string): string => output.replaceAll(TIME, 'TIME').trim();
@@ -22,17 +21,13 @@ async function outputOf(at: Terminal, command: string): Promise<string> {
   return stdout.replaceAll('\r', '').replaceAll(MACHINE_NOTES, '');
 }
 
-/** Waits until each command prints what the manual shows. Returns the output with unwrapped lines. */
-export async function expectTranscript(
-  t: Test,
-  { text }: Transcript,
-  hosts: readonly Terminal[],
-): Promise<string> {
+/** Waits until each command prints what the transcript shows. Returns the output with unwrapped lines. */
+export async function expectTranscript(t: Test, text: string, hosts: readonly Terminal[]): Promise<string> {
   for (const step of text.split(PROMPT)) {
     const [, name, command = '', shown = ''] = /^(\w+)# (.*)\n([^]*)$/.exec(step) ?? [];
     const at = hosts.find(({ host }) => host.name === name)!;
     let output = '';
-    await until(`"${command}" prints what the manual shows`, WAIT_MS, async () => {
+    await until(`"${command}" prints what the transcript shows`, WAIT_MS, async () => {
       output = await outputOf(at, command);
       return comparable(output) === comparable(shown);
     }).catch((error: unknown) => {

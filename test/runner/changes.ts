@@ -22,7 +22,7 @@ const MAIN_TESTS: readonly (readonly [changed: RegExp, test: string])[] = [
   [/^agent\/overlay\/egress-hosts\//, 'netns/overlay/egress-hosts/egress-hosts'],
   [/^agent\/datapath\/dataplane\/|^core-wasm\/rings\//, 'netns/datapath/dataplane/assistants'],
   [/^agent\/clients\/demo\/|^docs\/getting-started\/demo/, 'netns/clients/demo'],
-  [/^agent\/reference\/transcripts|^agent\/inspect\/explain\//, 'netns/inspect/troubleshooting'],
+  [/^docs\/guides\/troubleshooting|^agent\/inspect\/explain\//, 'netns/inspect/troubleshooting'],
   [/^\.github\//, 'packaging/release'],
 ];
 

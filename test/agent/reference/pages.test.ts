@@ -6,7 +6,7 @@ import { METRICS } from '../../../agent/reference/metrics.ts';
 import { renderPages } from '../../../agent/reference/pages.ts';
 
 void tap.test('generated pages are current', async (t) => {
-  for (const [path, text] of await renderPages()) {
+  for (const [path, text] of renderPages()) {
     const file = new URL(path, PROGRAM_ROOT);
     const isCurrent = existsSync(file) && readFileSync(file, 'utf8') === text;
     t.ok(isCurrent, isCurrent ? path : `${path} is stale: run "npm run docs" and commit the result`);

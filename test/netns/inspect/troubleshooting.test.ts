@@ -1,12 +1,12 @@
 /**
  * Causes common mishaps on two hosts, and checks what `doctor` and `explain` say about them. That includes
- * every transcript of docs/guides/troubleshooting.md.
+ * the transcript of docs/guides/troubleshooting.md.
  */
 import { until } from '../../../agent/clients/demo/process.ts';
 import type { Background } from '../../../agent/clients/demo/process.ts';
-import { TRANSCRIPTS } from '../../../agent/reference/transcripts.ts';
 import { connects, startAttachedHosts } from '../../drills/attached-hosts.ts';
 import { Fix, isClean } from '../../drills/drill.ts';
+import { TRANSCRIPTS } from '../../drills/mishap-transcripts.ts';
 import { expectTranscript } from '../../drills/transcript.ts';
 import { netnsTest } from '../support/guard.ts';
 import { listen } from '../support/overlay/policy-bed.ts';

@@ -45,9 +45,8 @@ function drilledChecks(): Set<string> {
 
 void tap.test('each check has a drill or a reason, and none has both', async (t) => {
   const drilled = drilledChecks();
-  const checks = Object.keys(CHECKS);
   const [excused, unexcused] = [true, false].map((is) =>
-    checks.filter((check) => check in WITHOUT_DRILL === is),
+    CHECKS.filter((check) => check in WITHOUT_DRILL === is),
   );
   t.strictSame(
     unexcused!.filter((check) => !drilled.has(check)),
