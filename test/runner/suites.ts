@@ -41,7 +41,7 @@ const NEEDS_NEWEST_DOCKER = /^test\/soak\/docker-(first-commands|paths-bench)\./
 const REAL_DAEMONS = /^test\/(docker|kubernetes|netns|soak)\//;
 /** The main paths also run in user space alone, as on a kernel that refuses the fast path. */
 const ALSO_WITHOUT_FAST_PATH =
-  /^test\/(docker\/(dns-rules|driver|driver-restart|egress-hosts|guard|names|services)|netns\/.+\/(attach-(leaks|systemd)|default-network|dns-rules|egress-(hosts|routes)|endpoints|floating|host-(link|source)|mesh|node|policy-readme|published-ports|same-host)|soak\/docker-egress-hosts)\./;
+  /^test\/(docker\/(dns-rules|driver|driver-restart|egress-hosts|guard|names|services)|netns\/.+\/(attach-(leaks|systemd)|default-network|dns-rules|egress-(hosts|routes)|endpoints|floating|host-(link|source)|mesh|node|policy-rollout|published-ports|same-host)|soak\/docker-egress-hosts)\./;
 /** The tests of the data plane run again with assistants, which their light traffic would never reach. */
 const ALSO_WITH_ASSISTANTS =
   /^test\/netns\/.+\/(dataplane-\w+|backpressure|encrypted|fair-queue|fast-path-(differential|hosts)|handover|held-ports|home-router|hostile|kernel-vxlan|path-mtu|ports|relay|uring)\./;

@@ -1,7 +1,6 @@
 /**
  * Runs the commands of the guide "Network policy" against a Compose application on two hosts, and prints
- * their output. With OVERLAYD_PICTURES=DIRECTORY it also takes the picture of the map for the guide and the
- * README.
+ * their output. With OVERLAYD_PICTURES=DIRECTORY it also takes the picture of the map for the guide.
  */
 import { writeFileSync } from 'node:fs';
 import { join } from 'node:path';

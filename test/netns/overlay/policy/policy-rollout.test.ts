@@ -1,6 +1,6 @@
 /**
- * Runs the README's policy commands on an application whose connections are older than the audit: a
- * pool of PostgreSQL connections, and a subscriber of Redis that only listens.
+ * Follows the policy guide with an application whose connections are older than the audit: a pool
+ * of PostgreSQL connections, and a subscriber of Redis that only listens.
  */
 import { chownSync, mkdtempSync, readdirSync, rmSync } from 'node:fs';
 import { tmpdir } from 'node:os';
@@ -25,7 +25,7 @@ function postgres(program: string): string {
 }
 
 netnsTest(
-  "the README's policy commands keep running connections",
+  'the steps of the policy guide keep running connections',
   ['iptables', 'pg_ctlcluster', 'redis-server'],
   async (t) => {
     const data = mkdtempSync(join(tmpdir(), 'overlayd-postgres-'));
@@ -93,27 +93,27 @@ netnsTest(
       });
     await works('before');
 
-    const commands = new DocumentedCommands('README.md', 'What you get');
-    const type = async (part: string) => {
+    /** Types the first command of a step. */
+    const type = async (heading: string) => {
+      const [, line] = new DocumentedCommands('docs/guides/policy.md', heading).prompted()[0]!;
       const overlayd = `overlayd() { OVERLAYD_SOCKET=${a.socket} ${process.execPath} ${MAIN} "$@"; }`;
       const result = await run(
-        ['bash', '-o', 'pipefail', '-c', `${overlayd}; cd ${data}; ${commands.take(part)}`],
+        ['bash', '-o', 'pipefail', '-c', `${overlayd}; cd ${data}; ${line}`],
         3 * WAIT_MS,
       );
       t.equal(result.status, 0, result.stderr);
       return result;
     };
-    await type('--policy audit');
+    await type('1. Log the traffic');
     await works('the only message of the audit');
     await logs('api > db:5432 audited 1', 'worker > cache:6379 audited 1');
-    t.match(await type('policy suggest'), {
+    t.match(await type('3. Let overlayd write the rules'), {
       stderr: /let nothing in to api, idle, worker. The log lacks a connection that has sent nothing/,
     });
-    t.match(await type('policy apply'), {
+    t.match(await type('4. Store the rules'), {
       stdout: /cache: overlayd.allow \+worker:6379\ndb: overlayd.allow \+api:5432\n/,
     });
-    await type('--policy deny');
-    t.strictSame(commands.remaining, []);
+    await type('5. Enforce the rules');
     await works('under deny');
 
     await publish('rare', 'too late');
