@@ -4,7 +4,7 @@ import { NETWORK_OPTIONS, OPTION_KEYS, defaultText, optionText } from '../overla
 import type { OptionKey, OptionValues } from '../overlay/networks/options.ts';
 import { code, table } from './markdown.ts';
 
-const WARNS = 'no, with a warning';
+const WARNS = 'no, but overlayd warns of its loss';
 
 /** The settings that are not stored as labels. */
 const OTHER_ROWS = [
@@ -51,10 +51,7 @@ export function networkOptionsPage(): string {
     '`docker network create` and `podman network create` take these options after `--opt`. ' +
       `${code('overlayd networks create')} takes them too, but has the flags ${code('--vni')} and ${code('--mtu')}, and lacks ${missing}.`,
     table(titles, [...OPTION_KEYS.flatMap(optionRows), ...OTHER_ROWS]),
-    'Each option also works as a label of the network, such as `--label overlayd.encrypted=false`, except with the setting `docker-socket: none`. ' +
-      'Creating a network that already exists succeeds if the options match.',
-    'A network that is removed and created again [inherits](networks.md#what-a-new-network-inherits) the options that have "yes" in the last column. "With a warning" means that overlayd warns if the new network lacks this protection.',
-    '`overlayd networks ls -o wide`, `overlayd networks inspect NAME` and the status page show the options that differ from their defaults.',
+    'Each option also works as a label of the network, such as `--label overlayd.encrypted=false`, except with the setting `docker-socket: none`.',
   ].join('\n\n');
 }
 
