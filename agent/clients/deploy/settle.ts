@@ -15,10 +15,6 @@ export function checkOn(host: string, check: () => void): void {
     check();
   } catch (error) {
     if (!(error instanceof OverlaydError)) throw error;
-    const { code, message, hint, exitCode } = error;
-    throw new OverlaydError(code, message.replace('this host', `host ${host}`), {
-      ...(hint && { hint }),
-      exitCode,
-    });
+    throw error.reworded({ message: error.message.replace('this host', `host ${host}`) });
   }
 }

@@ -30,6 +30,17 @@ export class OverlaydError extends Error {
     this.details = options.details ?? {};
     this.exitCode = options.exitCode ?? 1;
   }
+
+  /** A copy with another message or hint, for a caller that knows more about the situation. */
+  reworded({ message = this.message, hint = this.hint }: { message?: string; hint?: string }): OverlaydError {
+    const { code, details, cause, exitCode } = this;
+    return new OverlaydError(code, message, {
+      ...(hint !== undefined && { hint }),
+      details,
+      cause,
+      exitCode,
+    });
+  }
 }
 
 /** Message and hint in one text. */

@@ -99,8 +99,7 @@ async function chooseEntry(
     if (unknown === undefined && request.destinations.size === 0) return local;
     if (unknown === undefined) throw error;
     const hint = `The cluster of this machine has no host "${unknown}"${didYouMean(unknown, known)}.`;
-    const { code, message, exitCode } = error;
-    throw new OverlaydError(code, message, { hint: `${printable(hint)} ${error.hint ?? ''}`, exitCode });
+    throw error.reworded({ hint: `${printable(hint)} ${error.hint ?? ''}` });
   }
 }
 

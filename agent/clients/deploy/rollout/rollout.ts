@@ -117,5 +117,5 @@ function stoppedBy(error: unknown): unknown {
   if (!(error instanceof OverlaydError) || error.code !== 'OVL_DEPLOY_FAILED') return error;
   const next =
     'The deployment has stopped. Correct the fault or go back to the former files, and deploy again.';
-  return new OverlaydError(error.code, error.message, { hint: [error.hint, next].join(' ').trim() });
+  return error.reworded({ hint: [error.hint, next].join(' ').trim() });
 }

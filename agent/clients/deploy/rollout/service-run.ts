@@ -82,9 +82,5 @@ export function isServing(container: ProjectContainer): boolean {
 /** Puts a sentence before the hint of an error. */
 export function failedWith(error: unknown, sentence: string | undefined): unknown {
   if (!(error instanceof OverlaydError) || sentence === undefined) return error;
-  const { code, message, hint, exitCode } = error;
-  return new OverlaydError(code, message, {
-    hint: hint === undefined ? sentence : `${sentence} ${hint}`,
-    exitCode,
-  });
+  return error.reworded({ hint: [sentence, error.hint].join(' ').trim() });
 }
