@@ -3,7 +3,6 @@
  * The test types each fix as it is printed.
  */
 import { existsSync } from 'node:fs';
-import tap from 'tap';
 import type { Test } from 'tap';
 import { until } from '../../agent/clients/demo/process.ts';
 import { testbedProblem } from '../../agent/clients/demo/testbed.ts';
@@ -18,8 +17,6 @@ import {
 import { rootTest } from '../netns/support/guard.ts';
 import { DriverHosts } from './driver-hosts.ts';
 import { DOCKER, IMAGE, engineProblem, serving } from './engine.ts';
-
-tap.setTimeout(600_000);
 
 const VERSIONS = [NEWEST_COMPOSE, COMPOSE_2];
 const WAIT_MS = 60_000;

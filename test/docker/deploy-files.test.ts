@@ -1,14 +1,11 @@
 /** `overlayd deploy` brings a project's files to hosts that have no copy of it. */
 import { randomBytes } from 'node:crypto';
 import { chmodSync, chownSync, writeFileSync } from 'node:fs';
-import tap from 'tap';
 import type { Test } from 'tap';
 import { COMPOSE_2, NEWEST_COMPOSE } from '../netns/support/commands/compose-shell.ts';
 import { DeployBed, deployTest } from './deploy-bed.ts';
 import { IDLE, SERVICE, STORE, deploy, inside } from './deploy-mounts.ts';
 import { IMAGE } from './engine.ts';
-
-tap.setTimeout(600_000);
 
 deployTest("the project's files arrive", async (t) => {
   const bed = await DeployBed.start(t, { hosts: 2 });

@@ -1,12 +1,9 @@
 /** Bind mounts keep their data when a project changes between `overlayd compose` and `overlayd deploy`. */
-import tap from 'tap';
 import type { Test } from 'tap';
 import { COMPOSE_2 } from '../netns/support/commands/compose-shell.ts';
 import { DeployBed, deployTest } from './deploy-bed.ts';
 import type { DeployShell } from './deploy-bed.ts';
 import { SERVICE, STORE, deploy, inside } from './deploy-mounts.ts';
-
-tap.setTimeout(600_000);
 
 deployTest('bind mounts keep their paths', async (t) => {
   const bed = await DeployBed.start(t, { hosts: 2 });

@@ -12,6 +12,7 @@ import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
 import { returnToOwner } from '../../packaging/sudo-owner.js';
 import { bundleLibraries } from './bundle-libraries.ts';
 import { readDurations, writeDurations } from './durations.ts';
+import { hasIdleTime } from './idle-time.ts';
 import { npmCommandOf, parseOptions } from './options.ts';
 import { longestFirst, runQueue } from './queue.ts';
 import { reportFile, reportRun, say } from './report.ts';
@@ -60,7 +61,7 @@ async function runJobs(jobs: readonly Job[]): Promise<JobResult[]> {
   const cores = availableParallelism();
   const results: JobResult[] = [];
   say(`Running ${jobs.length} ${jobs.length === 1 ? 'file' : `files on ${cores} cores`}.`);
-  await runQueue(jobs, { durations, cores, signal }, async (job) => {
+  await runQueue(jobs, { durations, cores, signal, hasIdleTime }, async (job) => {
     const toolchain = toolchains.get(job.variant);
     const log = join(CACHE, 'logs', [shortName(job), job.variant, job.round].filter(Boolean).join('.'));
     const result =

@@ -1,6 +1,9 @@
 /**
  * The one queue of a test run. The longest jobs start first, so that none runs alone at the end. Many jobs
  * mostly wait, so the number that run at a time follows from their recorded use of the CPU.
+ *
+ * A record from a busy machine makes a job seem to wait, and too many such jobs would starve each other until
+ * they time out. So with more jobs than cores, another one starts only if the cores really have idle time.
  */
 import { durationOf } from './durations.ts';
 import type { Durations } from './durations.ts';
@@ -11,6 +14,14 @@ import type { Job } from './suites.ts';
 const LOAD_PER_CORE = 1.25;
 /** This bounds the load when several waiting jobs begin to compute at once. */
 const SLOTS_PER_CORE = 2.5;
+
+interface QueueOptions {
+  readonly durations: Durations;
+  readonly cores: number;
+  readonly signal: AbortSignal;
+  /** Watches the cores for a moment, which ends early when a job ends. */
+  readonly hasIdleTime: (jobEnded: Promise<unknown>) => Promise<boolean>;
+}
 
 /** A job that runs alone comes last, where it waits only for the shortest ones. */
 export function longestFirst(jobs: readonly Job[], durations: Durations): Job[] {
@@ -24,7 +35,7 @@ export function longestFirst(jobs: readonly Job[], durations: Durations): Job[] 
  */
 export async function runQueue(
   jobs: readonly Job[],
-  { durations, cores, signal }: { durations: Durations; cores: number; signal: AbortSignal },
+  { durations, cores, signal, hasIdleTime }: QueueOptions,
   run: (job: Job) => Promise<void>,
 ): Promise<void> {
   const waiting = new Set(jobs);
@@ -41,6 +52,7 @@ export async function runQueue(
       await Promise.race(ends());
       continue;
     }
+    if (running.size > cores && (!(await hasIdleTime(Promise.race(ends()))) || signal.aborted)) continue;
     waiting.delete(job);
     const [cpuSeconds, seconds] = durationOf(job, durations);
     const ended = run(job).then(() => running.delete(job.file));

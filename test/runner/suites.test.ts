@@ -49,13 +49,16 @@ void tap.test('the queue starts the longest jobs first', async (t) => {
   ]);
 });
 
+const idle = async (_jobEnded: Promise<unknown>) => true;
+const busy = (jobEnded: Promise<unknown>) => jobEnded.then(() => false);
+
 void tap.test('the queue runs more jobs at a time if they use less CPU', async (t) => {
   const jobs = Array.from({ length: 10 }, (_, index) => ({ file: `${index}` }));
-  const runAll = async (duration: Duration, lastFile = '') => {
+  const runAll = async (duration: Duration, lastFile = '', hasIdleTime = idle) => {
     const durations = Object.fromEntries(jobs.map(({ file }) => [file, duration]));
     const stopping = new AbortController();
     let [started, running, most] = ['', 0, 0];
-    await runQueue(jobs, { durations, cores: 2, signal: stopping.signal }, async ({ file }) => {
+    await runQueue(jobs, { durations, cores: 2, signal: stopping.signal, hasIdleTime }, async ({ file }) => {
       started += file;
       most = Math.max(most, ++running);
       if (file === lastFile) stopping.abort();
@@ -67,6 +70,11 @@ void tap.test('the queue runs more jobs at a time if they use less CPU', async (
   t.strictSame(await runAll([10, 10]), { started: '0123456789', running: 0, most: 3 });
   t.match(await runAll([7, 10]), { most: 4 });
   t.match(await runAll([1, 100]), { most: 5 }, 'the slots limit jobs that only wait');
+  t.strictSame(
+    await runAll([1, 100], '', busy),
+    { started: '0123456789', running: 0, most: 3 },
+    'busy cores outweigh the records',
+  );
   t.match(
     await runAll([10, 10], '4'),
     { started: '01234', running: 0 },
@@ -83,12 +91,16 @@ void tap.test(
     t.equal(longestFirst(jobs, durations).at(-1), fleet);
     const running = new Set<string>();
     const atStarts: string[] = [];
-    await runQueue(jobs, { durations, cores: 2, signal: new AbortController().signal }, async (job) => {
-      running.add(jobName(job));
-      atStarts.push([...running].join());
-      await new Promise((resolve) => setImmediate(resolve));
-      running.delete(jobName(job));
-    });
+    await runQueue(
+      jobs,
+      { durations, cores: 2, signal: new AbortController().signal, hasIdleTime: idle },
+      async (job) => {
+        running.add(jobName(job));
+        atStarts.push([...running].join());
+        await new Promise((resolve) => setImmediate(resolve));
+        running.delete(jobName(job));
+      },
+    );
     t.strictSame(atStarts, ['a', 'a,b', 'b,a (assistants)', fleet.file]);
   },
 );

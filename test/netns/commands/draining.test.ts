@@ -1,5 +1,4 @@
 /** `overlayd services drain` for attached namespaces, which are on two networks and use IPv6 too. */
-import tap from 'tap';
 import type { Test } from 'tap';
 import { until } from '../../../agent/clients/demo/process.ts';
 import { testbedProblem } from '../../../agent/clients/demo/testbed.ts';
@@ -11,8 +10,6 @@ import { PREVIOUS } from '../../released/samples.ts';
 import { testbedFor } from '../support/cluster.ts';
 import { missing, rootTest } from '../support/guard.ts';
 import { AttachClient, addNamespace, startHost } from '../support/runtimes/attached.ts';
-
-tap.setTimeout(600_000);
 
 const WAIT_MS = 60_000;
 const NETWORKS = { blue: ['10.88.0.0/24', 'fd88::/64'], green: ['10.89.0.0/24'] };
