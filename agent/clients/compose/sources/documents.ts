@@ -1,5 +1,6 @@
 /**
- * Extracts from the text of a Compose file what decides the `x-hosts` of its services, and its `x-ssh`.
+ * Extracts from the text of a Compose file what decides the `x-hosts` of its services, its `x-ssh`, and
+ * the settings of its networks that Compose may omit.
  *
  * Compose has accepted the text before, so this file validates nothing.
  */
@@ -48,6 +49,17 @@ interface SshEntry {
   readonly destination: string | undefined;
 }
 
+interface WrittenNetwork {
+  readonly key: string;
+  readonly tag: Tag;
+  /** False if the document resets `enable_ipv6`, and undefined if it does not mention that key. */
+  readonly hasIpv6Key: boolean | undefined;
+  /** The `ipam.options` of earlier files do not count. */
+  readonly replacesOptions: boolean;
+  /** A value is undefined after `!reset`. */
+  readonly ipamOptions: readonly { readonly name: string; readonly value: string | undefined }[];
+}
+
 export interface WrittenDocument {
   readonly ssh: WrittenSsh | undefined;
   readonly hosts: HostsSetting | undefined;
@@ -56,6 +68,8 @@ export interface WrittenDocument {
   readonly includes: readonly WrittenInclude[];
   readonly servicesTag: Tag;
   readonly services: readonly WrittenService[];
+  readonly networksTag: Tag;
+  readonly networks: readonly WrittenNetwork[];
 }
 
 /** Compose merges the documents of one file like several files. Throws OverlaydError. */
@@ -63,6 +77,7 @@ export function readDocuments(file: string, text: string): WrittenDocument[] {
   return parseLeniently(file, text).map((document) => {
     const top = entriesOf(document, document.contents);
     const services = top.get('services');
+    const networks = top.get('networks');
     return {
       ssh: sshIn(document, top),
       hosts: hostsIn(document, top),
@@ -70,6 +85,8 @@ export function readDocuments(file: string, text: string): WrittenDocument[] {
       includes: itemsOf(document, top.get('include')).map((item) => includeOf(document, item, file)),
       servicesTag: tagOf(services),
       services: Array.from(entriesOf(document, services), ([name, node]) => serviceOf(document, name, node)),
+      networksTag: tagOf(networks),
+      networks: Array.from(entriesOf(document, networks), ([key, node]) => networkOf(document, key, node)),
     };
   });
 }
@@ -117,6 +134,22 @@ function serviceOf(document: Document, name: string, node: Node | undefined): Wr
     tag: tagOf(node),
     hosts: hostsIn(document, keys),
     base: service === undefined ? undefined : { service, file: textOf(baseKeys.get('file')) },
+  };
+}
+
+function networkOf(document: Document, key: string, node: Node | undefined): WrittenNetwork {
+  const keys = entriesOf(document, node);
+  const ipam = keys.get('ipam');
+  const options = entriesOf(document, ipam).get('options');
+  return {
+    key,
+    tag: tagOf(node),
+    hasIpv6Key: keys.has('enable_ipv6') ? textOf(keys.get('enable_ipv6')) !== undefined : undefined,
+    replacesOptions: (tagOf(ipam) ?? tagOf(options)) !== undefined,
+    ipamOptions: Array.from(entriesOf(document, options), ([name, value]) => ({
+      name,
+      value: textOf(value),
+    })),
   };
 }
 

@@ -14,6 +14,7 @@ import type { Project } from '../project.ts';
 import { variablesProbe, withFileFacts } from './file-facts.ts';
 import { readWrittenHosts, withWrittenHosts } from './written-hosts.ts';
 import type { WrittenHosts } from './written-hosts.ts';
+import { withWrittenNetworks } from './written-networks.ts';
 
 export interface PlacedProject {
   readonly project: Project;
@@ -73,7 +74,8 @@ export async function readProject(
     });
     return `services: { ${entries.join(', ')} }\n`;
   };
-  const parsed = (text: string): Project => withWrittenHosts(parseProject(text), written);
+  const parsed = (text: string): Project =>
+    withWrittenNetworks(withWrittenHosts(parseProject(text), written), written.networks);
   const withoutFiles = without(() => FILE_KEYS);
   const outline = parsed(await read(withoutFiles, ['--no-path-resolution']));
 

@@ -28,6 +28,7 @@ import type {
 } from './documents.ts';
 import { checkLoads, withVariables } from './variables.ts';
 import type { IncludedProject, ReadWith } from './variables.ts';
+import type { WrittenNetworks } from './written-networks.ts';
 
 interface Setting extends HostsSetting {
   /** The remote file in which Compose may have merged this list with another one. */
@@ -43,6 +44,8 @@ interface ServiceHosts {
 export interface WrittenHosts extends ProjectHosts {
   /** Each `x-ssh`, in the order of merging. An included file comes before the file that includes it. */
   readonly ssh: readonly (WrittenSsh & { readonly file: string })[];
+  /** The networks of each document, in the same order. */
+  readonly networks: readonly WrittenNetworks[];
 }
 
 interface ProjectHosts {
@@ -75,7 +78,11 @@ export async function readWrittenHosts(
   const paths = sources.map((source) => located(source, '.'));
   const directory = isAbsolute(paths[0]!) ? dirname(paths[0]!) : process.cwd();
   const walk = new Walk(compose, read);
-  return { ...(await walk.project(paths, { directory, nesting: [] })), ssh: walk.ssh };
+  return {
+    ...(await walk.project(paths, { directory, nesting: [] })),
+    ssh: walk.ssh,
+    networks: walk.networks,
+  };
 }
 
 /** Replaces the `x-hosts` that Compose has merged. Throws OverlaydError. */
@@ -104,6 +111,7 @@ export function withWrittenHosts(project: Project, written: WrittenHosts): Proje
 
 class Walk {
   readonly ssh: WrittenHosts['ssh'][number][] = [];
+  readonly networks: WrittenNetworks[] = [];
   readonly #compose: ComposeProgram;
   readonly #read: ReadWith;
   readonly #files = new Map<string, Promise<SourceFile>>();
@@ -126,6 +134,7 @@ class Walk {
         for (const [name, later] of await this.#services(document, file, scope))
           services.set(name, merged(services.get(name), later));
         if (document.ssh !== undefined) this.ssh.push({ ...document.ssh, file: file.name });
+        this.networks.push(document);
       }
     }
     return { top, services };
