@@ -5,12 +5,14 @@ import { until } from '../../agent/clients/demo/process.ts';
 import { COMPOSE_2, printed } from '../netns/support/commands/compose-shell.ts';
 import { DeployBed, deployTest } from './deploy-bed.ts';
 import type { DeployShell } from './deploy-bed.ts';
+import { STORE } from './deploy-mounts.ts';
 import { untilDown } from './driver-hosts.ts';
 import { IMAGE } from './engine.ts';
 
 tap.setTimeout(900_000);
 
 const WAIT_MS = 60_000;
+const SECRET = 'swordfish';
 const START = String.raw`printf "up \033[1m\n"; echo oops >&2; busybox head -c 20000 /dev/zero | busybox tr '\0' x; echo`;
 
 function project(webHosts: string, more = ''): string {
@@ -26,8 +28,10 @@ services:
     <<: *common
     x-hosts: ${webHosts}
     depends_on: [db]
+    secrets: [key]
     command: [sh, -c, ${JSON.stringify(`${START}; exec sleep 3600`)}]
 ${more}
+secrets: { key: { file: ./key } }
 volumes:
   data:
   theirs: { external: true }
@@ -149,7 +153,11 @@ async function testDown(t: Test, bed: DeployBed, shell: DeployShell): Promise<st
   // This hook succeeds only while the database is running, also on the other host.
   await bed.engine('a').docker('exec', 'shop-db-1', 'sh', '-c', 'echo page >/data/page; mkdir /cache/old');
   shell.save('compose.yaml', project('[a]', hook('sleep 1; file=page; wget -q -O- http://db/$$file')));
+  const secrets = (host: string): Promise<string> =>
+    bed.sh(host, `grep -rl ${SECRET} /run/home/*/${STORE} | wc -l`);
+  t.strictSame([await secrets('a'), await secrets('b')], ['1', '1']);
   const { stdout, stderr } = await shell.must('overlayd compose down');
+  t.strictSame([await secrets('a'), await secrets('b')], ['0', '0'], 'no host keeps the secret');
   t.equal(stdout, 'Removed 3 containers of project shop.\n');
   t.strictSame(await listing(shell, '-a'), []);
   t.strictSame(await volumes(), before);
@@ -201,7 +209,10 @@ deployTest('the commands of a project cover all its hosts', async (t) => {
   const bed = await DeployBed.start(t, { hosts: 2 });
   const outside = bed.shell();
   const onHost = bed.shell({ on: 'a', compose: COMPOSE_2 });
-  for (const shell of [outside, onHost]) shell.save('compose.yaml', project('[b]'));
+  for (const shell of [outside, onHost]) {
+    shell.save('compose.yaml', project('[b]'));
+    shell.save('key', SECRET);
+  }
   // The label shows that Compose has created the volume before it became external.
   await bed.engine('a').docker('volume', 'create', '--label=com.docker.compose.project=shop', 'theirs');
   await bed.sh('a', 'mkdir /run/bound');

@@ -4,7 +4,7 @@ import { isSystemPath, isWithin, normalised } from '../host-ties/shared-files.ts
 import { FILE_OBJECTS } from '../project.ts';
 import type { FileObjects, Project } from '../project.ts';
 
-const TARGET_DIRECTORIES = { configs: '/', secrets: '/run/secrets' } as const;
+export const TARGET_DIRECTORIES = { configs: '/', secrets: '/run/secrets' } as const;
 
 /** A bind mount, or a config or secret with a `file`, which Compose mounts in the same way. */
 export interface Bind {

@@ -5,7 +5,6 @@
  * (shared-plan.ts). Docker would create a missing source as an empty directory, so each one is checked first.
  */
 import { join, relative, resolve } from 'node:path';
-import { z } from 'zod';
 import { quoted } from '../../../platform/base/shell.ts';
 import { printable } from '../../../platform/cli/output.ts';
 import type { ProjectContainer } from '../../compose/engine/containers.ts';
@@ -25,12 +24,10 @@ import { checkInlineValues } from './inline-values.ts';
 import { filesError } from './local-sources.ts';
 import { planShared } from './shared-plan.ts';
 import type { PlanContext, SourcePlan } from './source-plan.ts';
+import { pruneCopies } from './unused-copies.ts';
 
 /** The daemon creates this directory together with its network, which the same run may create. */
 const DISCOVERY_PATH = /\/overlayd\/discovery(?:\/[^/]+)?$/;
-const mountsSchema = z.array(
-  z.object({ Mounts: z.array(z.object({ Source: z.string().default('') })).nullish() }),
-);
 
 type Link = Pick<HostLink, 'name' | 'isLocal' | 'call'> & {
   docker: Pick<HostLink['docker'], 'get' | 'archive'>;
@@ -105,12 +102,8 @@ export async function planFiles(
     async prune() {
       await remember();
       if (plans.length === 0 && survey.copies.length === 0) return;
-      const all = await link.docker.get('/containers/json?all=1', mountsSchema);
-      const used = [
-        ...all.flatMap(({ Mounts }) => Mounts ?? []).map(({ Source }) => Source),
-        ...paths.values(),
-      ];
-      await store.ask('prune', { kept: used.flatMap((path) => copyNameIn(path) ?? []) });
+      const planned = [...paths.values()].flatMap((path) => copyNameIn(path) ?? []);
+      await pruneCopies(link, project.name, planned);
     },
   };
 }

@@ -13,6 +13,7 @@ import type { ProjectContainer } from '../../compose/engine/containers.ts';
 import { projectDirectory } from '../../compose/files.ts';
 import type { Project } from '../../compose/project.ts';
 import { rememberData } from '../files/remember-data.ts';
+import { removeSecrets } from '../files/unused-copies.ts';
 import { HostCompose } from '../host-compose.ts';
 import type { OpenProject } from '../open-project.ts';
 import { progressOf } from '../progress.ts';
@@ -75,6 +76,7 @@ export async function down(
     await settled(hosts.map((host) => removeWave(project, host, wave, flags, progress)));
   await settled(
     hosts.map(async (host) => {
+      await removeSecrets(host.link, outline, directory, host.containers);
       if (flags.volumes) await removeVolumes(context, project, host, names);
       if (names.length === 0) await removeLocalNetworks(context, project, host.link);
     }),
