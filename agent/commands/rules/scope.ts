@@ -2,7 +2,7 @@
  * Decides which stored entries a change replaces, so that several Compose projects can share a network.
  *
  *   `project`       only the entries `PROJECT/…`
- *   `fileProject`   all entries, except those of other projects that the request does not have
+ *   `fileProject`   all entries, except those that may be of other projects and are not in the request
  *   neither         all entries
  *
  * Compose rejects a service `*`, so a Compose file that lacks this entry does not remove it.
@@ -98,14 +98,15 @@ function besideOtherProjects(request: RulesRequest, input: ScopeInput): Parts {
   );
   if (project === undefined) return { given, kept, warnings };
   const users = projectsByEntry(input);
+  const services = new Set(request.services?.map((name) => name.toLowerCase()));
   const isForeign = (name: string): boolean => {
     const owners = [...(projectOf(name) === undefined ? (users.get(name) ?? []) : [projectOf(name)])];
-    // The entry may be for a container on a host that did not answer.
-    if (owners.length === 0) return !input.isComplete;
+    // The entry may be for a project that is stopped, or for a container on a host that did not answer.
+    if (owners.length === 0) return !input.isComplete || !services.has(name);
     return owners.every((owner) => owner !== undefined && owner !== project);
   };
   const foreign = absent.filter(({ name }) => name !== EVERY_CONTAINER && isForeign(name));
-  const warning = `the file is for project ${quote(project)}, so the entries ${listed(foreign.map(({ name }) => name))} are kept, which ${input.isComplete ? '' : 'may '}belong to other projects. To remove them, add --all.`;
+  const warning = `the file is for project ${quote(project)}, so the entries ${listed(foreign.map(({ name }) => name))} are kept, which may belong to other projects. To remove them, add --all.`;
   return {
     given,
     kept: [...kept, ...foreign],

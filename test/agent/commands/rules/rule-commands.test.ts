@@ -214,15 +214,16 @@ void tap.test("a project's file keeps the entries of other projects, unless all 
   const { apply, stored, commands, missing } = await setUp(t, [], projects(), 'labels');
   expectMatch(t, (await apply(SHOP)).warnings, [/several Compose projects have the service worker/]);
   const { entries } = commands.show('blue');
-  const more = ['wiki/db', 'blog/old', 'stopped'].map((name) => ({ name, allow: [] }));
+  const more = ['wiki/db', 'blog/old', 'stopped', 'cache'].map((name) => ({ name, allow: [] }));
   await commands.apply('blue', { entries: [...entries, ...more] });
 
+  const file = `${BLOG}\n  cache: { image: a }`;
   missing.push({ reason: 'host-down', message: '' });
-  t.match(await apply(BLOG, { dryRun: true }), { changes: { length: 2 } }, 'a silent host may run "stopped"');
+  t.match(await apply(file, { dryRun: true }), { changes: { length: 2 } }, 'a silent host may run "cache"');
   missing.pop();
-  const change = await apply(BLOG);
-  t.strictSame(stored(), ['blog/store blog/worker:80', 'redis worker:80', 'wiki/db']);
-  expectMatch(t, change.warnings, [/the entries redis, wiki\/db are kept/]);
+  const change = await apply(file);
+  t.strictSame(stored(), ['blog/store blog/worker:80', 'redis worker:80', 'stopped', 'wiki/db']);
+  expectMatch(t, change.warnings, [/the entries redis, stopped, wiki\/db are kept/]);
   t.strictSame(openedBy(change), []);
 
   for (const dryRun of [true, false]) {
