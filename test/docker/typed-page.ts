@@ -15,7 +15,7 @@ import type { Shell, Typed } from './terminal.ts';
 
 const SETTLE_MS = 60_000;
 /** The result of these commands depends on gossip or luck, so they are repeated until it matches the page. */
-const SETTLING = /^overlayd (peers|services inspect|doctor|networks rm)|for i in/;
+const SETTLING = /^overlayd (peers|services inspect|doctor)|for i in/;
 const TWO_BACKENDS = /^(\w{12}) says .*\n(?!\1)\w{12} says /m;
 /** The parts of an output that the pages omit, or that differ between runs, machines or releases. */
 const VARIABLE_PARTS: readonly (readonly [pattern: RegExp, replacement: string])[] = [
@@ -54,7 +54,6 @@ export class TypedPage {
   readonly #sharing: Shell[];
   #file: unknown;
   #token = '';
-  #previous = '';
 
   /** The keys of `shells` are the prompts. `adapt` fits a YAML block to the test bed. */
   constructor(
@@ -117,11 +116,7 @@ export class TypedPage {
 
     let result = await attempt();
     if (line.includes('overlayd init')) this.#token = tokenIn(result.output);
-    // The other hosts learn of a new mesh port through gossip.
-    const isSettling =
-      SETTLING.test(line) || (this.#previous.includes(' publish ') && line.startsWith('curl'));
-    this.#previous = line;
-    if (!isSettling || matches(result.output)) return result;
+    if (!SETTLING.test(line) || matches(result.output)) return result;
     await until(line, SETTLE_MS, async () => matches((result = await attempt()).output)).catch(() => {
       throw new Error(`${line}: the page shows\n${shown}but the output is\n${result.output}`);
     });

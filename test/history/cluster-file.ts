@@ -38,7 +38,7 @@ export class FileUser {
       // The layer that serves these two routes is not simulated.
       if ((spec as RouteSpec) === statusApi.status)
         return { cluster: await user.on(host, (daemon) => daemon.api(clusterApi.show)), down: [] } as never;
-      if ((spec as RouteSpec) === portsApi.check) return { closed: [], unknown: [] } as never;
+      if ((spec as RouteSpec) === portsApi.confirm) return { closed: [], unknown: [] } as never;
 
       const isDryRun = spec.path.includes('/previews/') || (body as { dryRun?: boolean })?.dryRun === true;
       const isWrite = spec.method !== 'GET' && !isDryRun;

@@ -4,12 +4,13 @@ import { EXIT } from '../../platform/cli/context.ts';
 import type { CliContext } from '../../platform/cli/context.ts';
 import { printJson, printNotes, printable } from '../../platform/cli/output.ts';
 import { formatPorts } from '../../platform/config/port-ranges.ts';
-import { askAboutMeshPorts, checkWarnings } from '../../overlay/ports/host-check.ts';
+import { checkWarnings, confirmMeshPorts, unknownHosts } from '../../overlay/ports/host-check.ts';
 import { checkPlan } from './check.ts';
 import type { Api } from './cluster.ts';
 import { differenceText } from './difference.ts';
 import type { Difference } from './difference.ts';
 import { execute } from './execute.ts';
+import type { Outcome } from './execute.ts';
 import type { ClusterFile } from './model.ts';
 import { makePlan } from './plan.ts';
 import type { Plan } from './plan.ts';
@@ -48,18 +49,19 @@ export async function applyFile(
   warn(await checkPlan(api, plan, steps).catch(asRefusal));
 
   const unconfirmed = new Set<string>();
+  const end = (outcome: Outcome): void => {
+    warn(outcome.warnings);
+    for (const host of outcome.unconfirmed ?? []) unconfirmed.add(host);
+  };
   if (!isDryRun) {
     const requests = requestsOf(steps);
     await execute(api, requests, {
       begin(number, description) {
         if (context.errWidth !== undefined) context.err(`[${number}/${requests.length}] ${description}\n`);
       },
-      end(outcome) {
-        warn(outcome.warnings);
-        for (const host of outcome.unconfirmed ?? []) unconfirmed.add(host);
-      },
+      end,
     });
-    warn(await closedPortWarnings(api, plan));
+    (await confirmPorts(api, plan)).forEach(end);
   }
 
   if (isJson) {
@@ -83,10 +85,16 @@ function asRefusal(error: unknown): never {
   });
 }
 
-/** Names the hosts on which a new mesh port is not open. */
-async function closedPortWarnings(api: Api, { transitions }: Plan): Promise<string[]> {
-  const opened = transitions.flatMap(({ change }) => change.openedPorts);
-  return opened.length === 0 ? [] : checkWarnings(await askAboutMeshPorts(api, formatPorts(opened)));
+/** Waits until the hosts have opened and closed the mesh ports, and names the hosts that have not. */
+async function confirmPorts(api: Api, { transitions }: Plan): Promise<Outcome[]> {
+  const confirm = async (key: 'openedPorts' | 'closedPorts', wanted: 'open' | 'closed'): Promise<Outcome> => {
+    const ports = transitions.flatMap(({ change }) => change[key]);
+    if (ports.length === 0) return {};
+
+    const check = await confirmMeshPorts(api, formatPorts(ports));
+    return { warnings: checkWarnings(check, wanted), unconfirmed: unknownHosts(check) };
+  };
+  return Promise.all([confirm('openedPorts', 'open'), confirm('closedPorts', 'closed')]);
 }
 
 function summaryOf(differences: readonly Difference[], isDryRun: boolean): string {

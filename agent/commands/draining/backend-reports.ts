@@ -6,13 +6,17 @@ import { BACKEND_STATE } from '../../../proto/state/wire/rpc.ts';
 import { decodeMeta } from '../../../proto/swim/meta.ts';
 import { isOlderRelease } from '../../../proto/versions.ts';
 import type { ForwardingView } from '../../../proto/view/forwarding.ts';
-import { monotonicMs } from '../../platform/base/clock.ts';
 import type { Log } from '../../platform/base/log.ts';
-import { SMALL_REQUESTS_AT_ONCE, TOTAL_TIMEOUT_MS, askHosts } from '../../cluster/gossip/ask-hosts.ts';
+import {
+  PREVIOUS_RELEASE_MS,
+  SMALL_REQUESTS_AT_ONCE,
+  askHostsUntil,
+} from '../../cluster/gossip/ask-hosts.ts';
 import type { Gossip } from '../../cluster/gossip/gossip.ts';
 import { PeerRpc } from '../../cluster/gossip/peer-rpc.ts';
 import type { OpenNetworks } from '../../overlay/networks/open-networks.ts';
 import { optionOf } from '../../overlay/networks/options.ts';
+import type { PortsFeature } from '../../overlay/ports/feature.ts';
 import type { DiscoveryFeature } from '../../inspect/discovery/feature.ts';
 import { hostState } from '../../inspect/listings/hosts.ts';
 
@@ -21,6 +25,7 @@ export interface BackendReportsOptions {
   readonly networks: Pick<OpenNetworks, 'definitions' | 'joined' | 'networkHosts'>;
   readonly view: Pick<ForwardingView, 'endpointWith'>;
   readonly discovery: Pick<DiscoveryFeature, 'stateOf'>;
+  readonly ports: Pick<PortsFeature, 'isCurrentFor'>;
   readonly log: Log;
 }
 
@@ -44,9 +49,6 @@ export interface Confirmation {
 }
 
 const CALL_MS = 500;
-const REPEAT_MS = 50;
-/** Until 0.10.0: a host of 0.8.0 does not respond, and gets this time to receive a record. */
-const PREVIOUS_RELEASE_MS = 2_000;
 
 export class BackendReports {
   readonly #options: BackendReportsOptions;
@@ -82,23 +84,19 @@ export class BackendReports {
   async #confirmOne(expected: Expectation): Promise<Confirmation> {
     const { gossip, networks } = this.#options;
     const network = networks.definitions.resolve(expected.network);
-    const endMs = monotonicMs() + TOTAL_TIMEOUT_MS;
-    let due = network === undefined ? [] : networks.networkHosts.users(network);
-    let hasProxies = false;
+    const hosts = network === undefined ? [] : networks.networkHosts.users(network);
 
-    while (due.length > 0 && monotonicMs() < endMs && !this.#isClosed) {
-      const { answers, unanswered } = await askHosts(due, {
-        stateOf: (host) => (host === gossip.swim.self.name ? 'answers' : hostState(gossip, host)),
-        ask: (host) => this.#ask(host, expected),
-        atOnce: SMALL_REQUESTS_AT_ONCE,
-        totalMs: endMs - monotonicMs(),
-      });
-      hasProxies ||= answers.values().some((report) => report.hasProxies);
-
-      due = due.filter((host) => answers.get(host)?.isMet !== true && unanswered.get(host) !== 'host-down');
-      if (due.length > 0) await sleep(REPEAT_MS);
-    }
-    return { unconfirmed: due, hasProxies };
+    const { answers, unanswered } = await askHostsUntil(hosts, {
+      stateOf: (host) => (host === gossip.swim.self.name ? 'answers' : hostState(gossip, host)),
+      ask: (host) => this.#ask(host, expected),
+      atOnce: SMALL_REQUESTS_AT_ONCE,
+      isFinal: ({ isMet }) => isMet,
+      isClosed: () => this.#isClosed,
+    });
+    return {
+      unconfirmed: hosts.filter((host) => !answers.get(host)?.isMet && unanswered.get(host) !== 'host-down'),
+      hasProxies: answers.values().some(({ hasProxies }) => hasProxies),
+    };
   }
 
   async #ask(host: string, expected: Expectation): Promise<Report | undefined> {
@@ -114,7 +112,7 @@ export class BackendReports {
   }
 
   #ownReport(expected: Expectation, asker: string): Report | undefined {
-    const { networks, view, discovery } = this.#options;
+    const { networks, view, discovery, ports } = this.#options;
     const { definitions, joined } = networks;
     const network = definitions.find(expected.network);
     if (network === undefined || !definitions.role.mayUse(network.name, asker)) return undefined;
@@ -125,8 +123,9 @@ export class BackendReports {
     const endpoint = view.endpointWith(network.vni, expected.ip);
     const serves = endpoint?.owner === expected.host && isServing(backendOf(endpoint));
     const listing = discovery.stateOf(network.name, endpoint);
+    const isReachable = serves && listing !== 'behind' && ports.isCurrentFor(network.name);
     return {
-      isMet: expected.isServing ? serves && listing !== 'behind' : !serves,
+      isMet: expected.isServing ? isReachable : !serves,
       hasProxies: listing !== 'unread',
     };
   }

@@ -8,7 +8,7 @@ import { monotonicMs } from '../../platform/base/clock.ts';
 import { PeerRpc } from '../../cluster/gossip/peer-rpc.ts';
 import type { RpcTransport } from '../../cluster/gossip/peer-rpc.ts';
 import { checkRequestSchema, closedPortsSchema, requestSchema, responseSchema } from './schemas.ts';
-import type { ClosedPorts, ListingRequest, ListingResponse, Row } from './schemas.ts';
+import type { CheckRequest, ClosedPorts, ListingRequest, ListingResponse, Row } from './schemas.ts';
 
 /**
  * The size limit for the rows of a response. The other half of the message is reserved for the fields around
@@ -42,7 +42,7 @@ export interface ExchangeOptions extends RpcTransport {
   /** The matching rows of all networks. */
   readonly rows: (request: ListingRequest) => readonly Row[];
   /** The mesh ports among these ranges that this host does not open. */
-  readonly closedPorts: (ports: readonly string[]) => ClosedPorts;
+  readonly closedPorts: (request: CheckRequest) => ClosedPorts;
 }
 
 export class ListingExchange extends PeerRpc {
@@ -56,11 +56,12 @@ export class ListingExchange extends PeerRpc {
   /** Like `ask`, for the mesh ports that a host does not open. */
   async askClosedPorts(
     host: string,
-    ports: readonly string[],
+    request: CheckRequest,
     timeoutMs: number,
   ): Promise<ClosedPorts | undefined> {
-    return closedPortsSchema.safeParse(await this.call(host, { subject: 'mesh-ports', ports }, timeoutMs))
-      .data;
+    return closedPortsSchema.safeParse(
+      await this.call(host, { subject: 'mesh-ports', ...request }, timeoutMs),
+    ).data;
   }
 
   /** Resolves to undefined if the host sends no valid response in time. */
@@ -74,7 +75,7 @@ function respond(
   json: unknown,
 ): ListingResponse | ClosedPorts {
   const check = checkRequestSchema.safeParse(json).data;
-  if (check !== undefined) return closedPorts(check.ports);
+  if (check !== undefined) return closedPorts(check);
   const request = requestSchema.parse(json);
   const byNetwork = new Map<string, Row[]>();
   for (const row of rows(request)) byNetwork.getOrInsertComputed(row.network, () => []).push(row);

@@ -52,9 +52,19 @@ export const responseSchema = z.array(
   z.object({ vni: z.int(), rows: z.array(z.unknown()), omitted: z.int().nonnegative() }),
 );
 
-export const checkRequestSchema = z.object({ subject: z.literal('mesh-ports'), ports: portRangesSchema });
-export const closedPortsSchema = z.object({ closed: z.array(closedRangeSchema).max(MESH_PORTS_MAX) });
+export const checkRequestSchema = z.object({
+  subject: z.literal('mesh-ports'),
+  ports: portRangesSchema,
+  /** The asker's digest of the services for which the ports are published. */
+  publication: z.string().max(64).optional(),
+});
+export const closedPortsSchema = z.object({
+  closed: z.array(closedRangeSchema).max(MESH_PORTS_MAX),
+  /** Whether the host has applied the request's `publication`. Until 0.10.0: a host of 0.8.0 omits it. */
+  isApplied: z.boolean().optional(),
+});
 
+export type CheckRequest = Omit<z.infer<typeof checkRequestSchema>, 'subject'>;
 export type ClosedPorts = z.infer<typeof closedPortsSchema>;
 export type Filter = z.infer<typeof filterSchema>;
 export type ListingRequest = z.infer<typeof requestSchema>;

@@ -94,7 +94,9 @@ export type ClosedRange = z.infer<typeof closedRangeSchema>;
 
 const checkSchema = z.object({
   closed: z.array(closedRangeSchema.extend({ host: z.string() })),
-  unknown: z.array(z.object({ host: z.string(), reason: z.string().describe('host-down or no-answer') })),
+  unknown: z.array(
+    z.object({ host: z.string(), reason: z.string().describe('host-down, no-answer or unconfirmed') }),
+  ),
 });
 export type MeshPortCheck = z.infer<typeof checkSchema>;
 named('MeshPortCheck', checkSchema);
@@ -179,6 +181,14 @@ export const portsApi = {
     response: checkSchema,
     body: rangesSchema,
   }),
+  confirm: defineRoute({
+    method: 'POST',
+    path: '/v1/mesh-ports/confirm',
+    skipsWrites: true,
+    summary: 'Check these ports once all live hosts have applied their last publication or its removal',
+    response: checkSchema,
+    body: rangesSchema,
+  }),
 };
 
 interface PortCommands {
@@ -188,7 +198,7 @@ interface PortCommands {
   claim(ports: readonly HostPort[]): Promise<z.infer<typeof claimedSchema>>;
 }
 
-/** The listings serve `portsApi.check`, because they query other hosts. */
+/** The listings serve `portsApi.check` and `portsApi.confirm`, because they query other hosts. */
 export function portsRoutes(commands: PortCommands): Route[] {
   return [
     route(portsApi.list, () => commands.list()),

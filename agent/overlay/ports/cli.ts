@@ -16,7 +16,7 @@ import type { PortRange } from '../../platform/config/port-ranges.ts';
 import { COMMAND_PORTS_MAX, portsApi } from './api.ts';
 import type { ServicePorts } from './api.ts';
 import { reasonText } from './closed-ports.ts';
-import { checkMeshPorts, checkWarnings, hostFields } from './host-check.ts';
+import { checkWarnings, confirmMeshPorts, hostFields } from './host-check.ts';
 import { keyOfPort } from './mesh-ports.ts';
 
 type Flags = ClientOptions & { readonly network?: string };
@@ -37,10 +37,14 @@ export function publishCommand(context: CliContext): Command {
       const mappings = texts.map((text) => readMapping(text, true));
       const ports = portsOf(mappings);
       const body = { ports, ...(network !== undefined && { network }) };
-      const published = await withClient(options.socket, (client) =>
-        client.ask(portsApi.publish, { parameters: { name }, body }),
+      const [published, check] = await withClient(
+        options.socket,
+        async (client) =>
+          [
+            await client.ask(portsApi.publish, { parameters: { name }, body }),
+            await confirmMeshPorts(client, formatPorts(ports)),
+          ] as const,
       );
-      const check = await checkMeshPorts(options.socket, mappings.map(formatPortRange));
       const lines = mappings.map((mapping) => {
         const target = formatSpan(mapping.port, mapping.count);
         return `mesh port ${formatPortRange(mapping)} is forwarded to port ${target} of ${name}`;
@@ -64,11 +68,18 @@ export function unpublishCommand(context: CliContext): Command {
       const mappings = texts.map((text) => readMapping(text, false));
       const ports = portsOf(mappings);
       const body = { ports, ...(network !== undefined && { network }) };
-      const closed = await withClient(options.socket, (client) =>
-        client.ask(portsApi.unpublish, { parameters: { name }, body }),
+      const [closed, check] = await withClient(
+        options.socket,
+        async (client) =>
+          [
+            await client.ask(portsApi.unpublish, { parameters: { name }, body }),
+            await confirmMeshPorts(client, formatPorts(ports)),
+          ] as const,
       );
       const lines = mappings.map((mapping) => `port ${formatPortRange(mapping)} is closed`);
-      print(context, options, closed, lines);
+      const json = closed.map((port) => ({ ...port, ...hostFields({ ...check, closed: [] }, port) }));
+      print(context, options, json, lines);
+      for (const line of checkWarnings(check, 'closed')) context.err(`overlayd: ${printable(line)}\n`);
     });
 }
 

@@ -17,6 +17,7 @@ const EXEMPT = {
   'DELETE /v1/docker/networks': 'changes only Docker on this host',
   'POST /v1/doctor/others': 'changes nothing',
   'POST /v1/mesh-ports/check': 'changes nothing',
+  'POST /v1/mesh-ports/confirm': 'changes nothing',
   'POST /v1/previews/create': 'changes nothing',
   'POST /v1/previews/update/:name': 'changes nothing',
   'POST /v1/previews/publish/:name': 'changes nothing',

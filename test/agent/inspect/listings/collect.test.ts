@@ -7,7 +7,7 @@ import tap from 'tap';
 import { collect, downHosts } from '../../../../agent/inspect/listings/collect.ts';
 import type { ListedNetwork, Source } from '../../../../agent/inspect/listings/collect.ts';
 import { ListingExchange } from '../../../../agent/inspect/listings/exchange.ts';
-import type { ListingRequest, Row } from '../../../../agent/inspect/listings/schemas.ts';
+import type { CheckRequest, ListingRequest, Row } from '../../../../agent/inspect/listings/schemas.ts';
 import type { NetworkUse } from '../../../../agent/overlay/networks/schemas.ts';
 import { LISTING, encodeRpc } from '../../../../proto/state/wire/rpc.ts';
 import { expectMatch } from '../../../match.ts';
@@ -22,7 +22,7 @@ const use = (host: string, more: Partial<NetworkUse> = {}): NetworkUse => ({
   ...more,
 });
 
-const closedPorts = (ports: readonly string[]) => ({
+const closedPorts = ({ ports }: CheckRequest) => ({
   closed: ports.map((each) => ({ ports: each, reason: 'in-use' })),
 });
 

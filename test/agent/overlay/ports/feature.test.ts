@@ -73,6 +73,7 @@ function setUp(
     policy: { list: () => [], members: () => [], changed: new Signal() },
     defined: () => [],
     attachedWith: () => [],
+    hasRecordsOf: () => undefined,
     unread: () => [],
     source: () => '192.0.2.1',
     hostSources: () => ({ networks: [] }),

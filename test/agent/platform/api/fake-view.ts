@@ -233,6 +233,7 @@ export function routesOf(view: FakeView, flows = fakeFlows([])): Route[] {
       unpublish: async () => undefined,
     }),
     route(portsApi.check, () => ({ closed: [], unknown: [] })),
+    route(portsApi.confirm, () => ({ closed: [], unknown: [] })),
     ...attachmentRoutes(fakeAttachments()),
     ...pluginRoutes(async () => ({ exitCode: 0 })),
     ...machineRoutes({ join: async () => undefined, leave: async () => undefined }),

@@ -63,6 +63,7 @@ const BODIES: Readonly<Record<string, object | string>> = {
   '/v1/attachments/:id': { health: 'healthy' },
   '/v1/mesh-ports/claim': { ports: ['22'] },
   '/v1/mesh-ports/check': { ports: ['8000-8010/udp'] },
+  '/v1/mesh-ports/confirm': { ports: ['8000-8010/udp'] },
   '/v1/reclaim': { host: 'host-x' },
   '/v1/keyring/add': { key: 'AAAA' },
   '/v1/keyring/use': { fingerprint: 'a9d0' },
