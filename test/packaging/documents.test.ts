@@ -54,6 +54,16 @@ for (const path of DOCUMENTS) {
   });
 }
 
+void tap.test("the user's pages do not link to the internals", async (t) => {
+  const isForContributors = /^(docs\/internals\/|ARCHITECTURE|CONTRIBUTING)/;
+  const pages = DOCUMENTS.filter((path) => !isForContributors.test(path));
+  t.ok(pages.includes('README.md'));
+  t.strictSame(
+    pages.filter((path) => /\]\([./\w]*(internals\/|ARCHITECTURE)/.test(read(path))),
+    [],
+  );
+});
+
 void tap.test('what the package has, and has not', async (t) => {
   for (const path of [
     'build/agent/main.js',
