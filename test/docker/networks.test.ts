@@ -48,6 +48,7 @@ dockerTest('networks are created once and updated in place', async (t) => {
   t.ok(await pings(client, web.ipv4, ANSWER_SECONDS), 'a host that was away gets the network, too');
 
   await overlayd(0, 'networks', 'create', 'green', '--subnet', '10.61.0.0/16', '--subnet', 'fd61::/64');
+  t.equal(await dockerNetworks(b), 'blue green', 'so has the Docker of every other live host');
   await a.docker('network', 'create', '-d', 'overlayd', '--ipam-driver', 'overlayd', 'compose');
   await hosts.networkKnown('compose');
   await hasNetworks(b, 'blue green');

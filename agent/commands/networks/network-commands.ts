@@ -22,6 +22,7 @@ import { withOutboundList } from '../../overlay/policy/outbound-list.ts';
 import type { StoredEntry } from '../../overlay/policy/schemas.ts';
 import type { StrandedSearch } from '../../inspect/listings/stranded.ts';
 import type { RuleCommands } from '../rules/rule-commands.ts';
+import type { HostReports } from '../host-reports.ts';
 import type { EndpointCounter } from './endpoint-counts.ts';
 import { runCreate, runCreateWithRules } from './network-creation.ts';
 import type { CreationOutcome, CreationParts } from './network-creation.ts';
@@ -42,6 +43,7 @@ interface Parts extends CreationParts, UpdateParts {
   readonly ruleCommands: Pick<RuleCommands, 'prepareList' | 'prepareEntries' | 'listOf'>;
   readonly egressHosts: Pick<EgressHostsFeature, 'routesOf'>;
   readonly egressReport: Pick<EgressReport, 'findings'>;
+  readonly reports: UpdateParts['reports'] & Pick<HostReports, 'confirmArrival'>;
   readonly docker: DockerNetworks | undefined;
   readonly stranded: Pick<StrandedSearch, 'find'>;
   readonly counter: Pick<EndpointCounter, 'count'>;
@@ -111,6 +113,11 @@ export class ClusterNetworkCommands implements NetworkCommands {
 
     const network = await this.#afterStoring(id, name);
     return withWarnings({ ...network, changed }, [...inherited, ...warnings]);
+  }
+
+  async awaitArrival(nameOrId: string): Promise<string[]> {
+    const { definitions, reports } = this.#parts;
+    return reports.confirmArrival(definitions.mustResolve(nameOrId));
   }
 
   async update(namesOrIds: readonly string[], update: NetworkUpdate): Promise<NetworkDetail[]> {

@@ -11,7 +11,10 @@ import { POLICY_MODE, decodeRpc, encodeRpc } from '../../../proto/state/wire/rpc
 import { recordingLog } from '../recording-log.ts';
 import { directoryOf, localHost } from '../overlay/networks/local-host.ts';
 
-/** Host "a" with a network that these hosts use. The host "down" is down, and "silent" never responds. */
+/**
+ * Host "a" with a network that these hosts use. The host "down" is down, "silent" never responds, and
+ * "behind" does not know the network.
+ */
 async function start(test: Test, hosts: readonly string[]) {
   const { definitions } = await localHost(test, directoryOf(test));
   definitions.creation.create({ name: 'shop' });
@@ -23,7 +26,8 @@ async function start(test: Test, hosts: readonly string[]) {
     const { id } = decodeRpc(POLICY_MODE, bytes);
     setImmediate(() => {
       requests.open--;
-      listener.handle(host, encodeRpc(POLICY_MODE, { type: 'response', id, text: '{"mode":"off"}' }));
+      const text = host === 'behind' ? '{}' : '{"mode":"off","encrypted":true}';
+      listener.handle(host, encodeRpc(POLICY_MODE, { type: 'response', id, text }));
     });
   };
   const networkHosts = new NetworkHosts({
@@ -70,4 +74,12 @@ void t.test('a host that is silent or down does not confirm that a network has n
   // This ends the wait for the silent host.
   reports.close();
   test.strictSame(await unconfirmed, ['down', 'silent']);
+});
+
+void t.test('a new network has not arrived on a live host that is silent or lacks it', async (test) => {
+  const { reports, shop } = await start(test, ['b', 'behind', 'down', 'silent']);
+  const unconfirmed = reports.confirmArrival(shop);
+  await turn();
+  reports.close();
+  test.strictSame(await unconfirmed, ['behind', 'silent']);
 });

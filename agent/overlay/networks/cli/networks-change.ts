@@ -78,9 +78,13 @@ export function createCommand(context: CliContext): Command {
   return withOptionFlags(create).action(async (name: string, _: unknown, command: Command) => {
     const options: ClientOptions & CreateFlags = command.optsWithGlobals();
     const spec = createSpec(name, options);
-    const network = await withClient(options.socket, (client) =>
-      client.ask(networksApi.create, { body: spec }),
-    );
+    const network = await withClient(options.socket, async (client) => {
+      const created = await client.ask(networksApi.create, { body: spec });
+      const { warnings } = await client.ask(networksApi.arrival, { parameters: { name: created.name } });
+      return warnings.length === 0
+        ? created
+        : { ...created, warnings: [...(created.warnings ?? []), ...warnings] };
+    });
 
     for (const warning of network.warnings ?? []) context.err(`warning: ${printable(warning)}\n`);
     if (options.output === 'json') printJson(context, network);

@@ -5,6 +5,7 @@ import { defineRoute, named, route } from '../../../platform/api/route.ts';
 import { sortBy } from '../../../platform/base/sort-by.ts';
 import type { Route } from '../../../platform/api/route.ts';
 import { OverlaydError } from '../../../platform/base/errors.ts';
+import { listedHosts } from '../../../platform/base/findings/limits.ts';
 import {
   networkAttachSchema,
   networkCreateSchema,
@@ -50,6 +51,19 @@ export const networksApi = {
       'Create a network on all hosts. overlayd chooses missing values. If a matching network exists, it is returned',
     response: networkDetailSchema,
     body: named('NetworkCreate', networkCreateSchema),
+  }),
+  arrival: defineRoute({
+    method: 'GET',
+    path: '/v1/networks/:name/arrival',
+    summary: 'Wait for up to 5 s until the other live hosts can start containers on a new network',
+    response: named(
+      'NetworkArrival',
+      z.object({
+        unconfirmed: z.array(z.string()).describe('The live hosts that have not confirmed that in time'),
+        warnings: z.array(z.string()),
+      }),
+    ),
+    parameters,
   }),
   update: defineRoute({
     method: 'POST',
@@ -113,6 +127,8 @@ export interface NetworkCommands {
   examine(network: NetworkDetail): Promise<NetworkDetail>;
   /** All commands throw OverlaydError if the definition is invalid or the network is in use. */
   create(spec: NetworkSpec, allowOut?: readonly string[]): Promise<NetworkDetail>;
+  /** Resolves to the live hosts that have not received a new network in time. */
+  awaitArrival(nameOrId: string): Promise<string[]>;
   update(namesOrIds: readonly string[], update: NetworkUpdate): Promise<NetworkDetail[]>;
   remove(nameOrId: string, force: boolean): Promise<NetworkRemoval>;
   /** Creates a TAP for the whole network on this host. Without `tap`, its name is derived from the VNI. */
@@ -133,6 +149,11 @@ export function networkRoutes(networks: NetworkCommands): Route[] {
       networks.examine(knownNetwork(networks, name)),
     ),
     route(networksApi.create, ({ body: { allowOut, ...body } }) => networks.create(specOf(body), allowOut)),
+    route(networksApi.arrival, async ({ parameters: { name = '' } }) => {
+      const unconfirmed = await networks.awaitArrival(expandId(networks, name));
+      const warning = `${listedHosts(unconfirmed)} did not confirm network "${name}" in time, so a container may not start on it there yet.`;
+      return { unconfirmed, warnings: unconfirmed.length === 0 ? [] : [warning] };
+    }),
     route(networksApi.update, async ({ parameters: { name = '' }, body }) => {
       const [network] = await networks.update([expandId(networks, name)], body);
       return network!;

@@ -104,6 +104,7 @@ const SETTINGS = { name: 'blue', vni: 7, mtu: 1450, encrypted: false, internal: 
 
 export function routesOf(view: FakeView, flows = fakeFlows([])): Route[] {
   const networks: NetworkCommands = {
+    awaitArrival: async () => [],
     examine: async (network) => network,
     list: () => view.networks(),
     find: (name) => view.network(name),
