@@ -209,6 +209,20 @@ check_workers() {
   fi
 }
 
+# Up to 0.8.0, "encrypted: false" had no effect, and every host accepted it. A network has a key of that name too,
+# so only the top level of the file counts.
+check_encrypted() {
+  ! has_switch init && ! has_switch kubernetes || return 0
+  cause='The new version accepts the setting "encrypted" only together with "init", and does not start with it.'
+  if setting encrypted | grep -qix false; then
+    refuse "$cause" "Delete the line \"encrypted: false\" at the top level of $config. It has no effect on this host."
+  fi
+  if service_settings | grep -qiE '(^|[=" ])OVERLAYD_ENCRYPTED=["'\'']?(0|false|no|off)'; then
+    refuse "$cause" 'Delete OVERLAYD_ENCRYPTED from the service, whose files "systemctl cat overlayd" shows.' \
+      'Then run "systemctl daemon-reload".'
+  fi
+}
+
 # The new daemon runs alone without a membership or a keyring, and refuses to start if it expects other hosts
 # (agent/cluster/enrolment/access.ts). The state decides, because the daemon may be stopped.
 check_open_cluster() {
@@ -303,5 +317,6 @@ check_leases
 check_open_cluster
 check_settings
 check_workers
+check_encrypted
 check_firewall
 [ -z "$is_refused" ]

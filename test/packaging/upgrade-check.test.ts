@@ -229,6 +229,24 @@ rootTest('the check reads the output and the state of every release', PROBLEM, a
     }
   });
 
+  await t.test('the setting "encrypted" without "init"', async (sub) => {
+    await installSample(host, PREVIOUS, 'closed/');
+    for (const [text, expected] of [
+      ['encrypted: false # as the default', /Delete the line "encrypted: false"[^]*exit 1/],
+      ['init: true\nencrypted: false', /^exit 0/],
+      ['networks:\n  - name: lan\n    encrypted: false', /^exit 0/],
+    ] as const) {
+      writeFileSync(host.path(CONFIG), text);
+      sub.match(await check(host), expected, text);
+    }
+
+    const unit = '[Service]\nType=oneshot\nExecStart=/bin/true\nEnvironment=OVERLAYD_ENCRYPTED=false\n';
+    save(host, 'units/overlayd.service', unit);
+    await shell(host, 'systemctl daemon-reload');
+    sub.match(await check(host), /Delete OVERLAYD_ENCRYPTED[^]*exit 1/);
+    await shell(host, 'rm units/overlayd.service; systemctl daemon-reload');
+  });
+
   await t.test('firewall rules that have no copy yet', async (sub) => {
     await installSample(host, OLD);
     writeFileSync(host.path(CONFIG), 'open: true');
