@@ -90,6 +90,13 @@ void tap.test('the first usable host applies', async (t) => {
   t.equal(after({ networks: [networkWith('internet@a+internet@self')] }), 'local');
 });
 
+void tap.test('a host without a standby stays in use for as long as a handover can take', async (t) => {
+  const { after } = open(t, 'internet@a+192.168.1.0/24@b');
+  const downFor = (ageMs: number) => [{ name: 'a', state: 'down', sinceMs: NOW_MS - ageMs }];
+  t.equal(after({ alive: ['b'], roster: downFor(29_000) }), 1);
+  t.equal(after({ roster: downFor(30_000) }), 'unreachable');
+});
+
 void tap.test('a set stays for as long as the data path has its network', async (t) => {
   const { feature, after } = open(t, 'internet@a');
   t.equal(after({ networks: [] }), 1);
