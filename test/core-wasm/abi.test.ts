@@ -1,5 +1,6 @@
 /** The ABI: what the binary imports and exports, and that the layout's regions do not touch each other. */
-import { readFileSync } from 'node:fs';
+import fs, { readFileSync } from 'node:fs';
+import { syncBuiltinESMExports } from 'node:module';
 import t from 'tap';
 import {
   ABI_HASH,
@@ -68,6 +69,17 @@ void t.test('a core with another interface is refused', async (sub) => {
   sub.throws(() => checkInterface(new WebAssembly.Module(binary)), /does not match/, 'another hash');
   binary.write('x', hashAt - 1);
   sub.throws(() => checkInterface(new WebAssembly.Module(binary)), /does not match/, 'no hash');
+});
+
+void t.test('a process keeps its core after an upgrade has replaced the file', async (sub) => {
+  loadCore();
+  const restore = sub.capture(fs, 'readFileSync', () => Buffer.from('another core')).restore;
+  syncBuiltinESMExports();
+  sub.teardown(() => {
+    restore();
+    syncBuiltinESMExports();
+  });
+  sub.doesNotThrow(() => loadCore());
 });
 
 for (const build of ['release', 'debug'] as const) {

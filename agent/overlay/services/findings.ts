@@ -106,8 +106,13 @@ export function withoutAddress(
       `its subnet has fewer than ${SUBNET_MIN_ADDRESSES} addresses`,
       otherSubnet('a larger subnet'),
     );
+  // Until 0.10.0: every upgrade passes through this state, and the doctor must pass after each of its hosts.
   if (older.length > 0)
-    return finding('hosts of 0.8.0 may give the addresses to containers', `Upgrade ${listedHosts(older)}.`);
+    return finding(
+      'hosts of 0.8.0 may give the addresses to containers',
+      `Upgrade ${listedHosts(older)}.`,
+      'info',
+    );
 
   const blocks = needed.map(({ block, family }) => blockText(block!, family));
   return finding(`no address is free in ${blocks.join(' or ')}`, otherSubnet('a larger subnet'));

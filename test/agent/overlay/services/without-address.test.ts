@@ -39,7 +39,7 @@ void t.test('a small subnet is the cause only if the services need it', async (t
 
 void t.test('the fix names the hosts of 0.8.0 that own the block', async (test) => {
   expectMatch(test, withoutAddress('red', [service('web')], [{ ...FOUR, olderHosts: ['b', 'c'] }]), [
-    { severity: 'warn', what: /because hosts of 0\.8\.0/, cure: /^Upgrade b\b.*\bc\.$/ },
+    { severity: 'info', what: /because hosts of 0\.8\.0/, cure: /^Upgrade b\b.*\bc\.$/ },
   ]);
 });
 
