@@ -3,11 +3,12 @@
  * The server and an ephemeral instance have public addresses. The hosts home and cabin are behind two
  * routers, so their traffic is relayed. The instance and the cabin are workers.
  */
-import { mkdirSync } from 'node:fs';
+import { mkdirSync, readFileSync } from 'node:fs';
 import { join } from 'node:path';
 import type { Test } from 'tap';
 import { until } from '../../agent/clients/demo/process.ts';
 import type { Peer } from '../../agent/inspect/status/schemas.ts';
+import { PROGRAM_ROOT } from '../../agent/platform/base/program-root.ts';
 import { bareHostStarter, buildPackage, save, shell } from '../docker/bare-hosts.ts';
 import { Home, makePublic } from '../netns/support/cluster/homes.ts';
 import { ECHO_PORT } from '../netns/support/traffic/steady-connections.ts';
@@ -24,6 +25,8 @@ export const NETWORKS = {
   web: { flags: '--encrypted --opt mesh', hosts: HOSTS },
   vault: { flags: '--encrypted --opt policy=deny', hosts: HOSTS },
 };
+/** The name of the Compose project, and of its network. */
+export const PROJECT = 'shop';
 export const POLICED = ['guarded', 'vault'];
 export const RULES = `app:80, app:${ECHO_PORT}, app:${ECHO_PORT}/udp`;
 /** The hosts have no journal, so a drop-in sends the daemon's log to this file. */
@@ -57,9 +60,10 @@ export async function formCluster(t: Test, fastPath: string): Promise<Cluster> {
   await shell(hosts.server, 'overlayd init');
   await admit('instance', 'invite --reusable --ephemeral --worker');
 
-  // Networks are encrypted by default as soon as a host is behind a router.
+  // The release encrypts networks by default as soon as a host is behind a router.
   for (const [network, { flags }] of Object.entries(NETWORKS))
     await shell(hosts.server, `overlayd networks create ${network} ${flags}`);
+  await shell(hosts.server, `overlayd networks create ${PROJECT}`);
   await admit('home', 'invite');
   await admit('cabin', 'invite --worker --networks web,vault');
   await untilAllAlive(hosts);
@@ -90,8 +94,11 @@ async function putBehindRouter({ host }: SystemdHost): Promise<Home> {
   return lan;
 }
 
+/** Types the guide's command for a Debian package. */
 export function install(host: SystemdHost, which: 'released' | 'current'): Promise<string> {
-  return shell(host, `apt install --reinstall ./${which}/overlayd_*.deb 2>&1`);
+  const guide = readFileSync(new URL('docs/guides/upgrading.md', PROGRAM_ROOT), 'utf8');
+  const [, command] = /`sudo (apt install [^`]+)`/.exec(guide)!;
+  return shell(host, `cd ${which} && ${command!.replace('VERSION_amd64', '*')} 2>&1`);
 }
 
 export async function addSetting(host: SystemdHost, line: string): Promise<void> {

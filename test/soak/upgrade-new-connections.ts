@@ -21,7 +21,7 @@ import { LOG_FILE, PUBLIC_HOSTS } from './upgrade-cluster.ts';
 import type { HostName, Hosts } from './upgrade-cluster.ts';
 import type { EgressPath } from './upgrade-egress.ts';
 import { MESH_PORTS, startContainer, virtualIpOf } from './upgrade-traffic.ts';
-import type { AppContainer, Traffic } from './upgrade-traffic.ts';
+import type { AppContainer, Clients, Traffic } from './upgrade-traffic.ts';
 
 const OPEN_MS = 500;
 /** A connection lives longer than a handover, so some are open throughout each one. */
@@ -41,6 +41,8 @@ export class NewConnections {
   readonly #hosts: Hosts;
   readonly #containers: readonly AppContainer[];
   readonly #connections = new SteadyConnections(OPEN_MS);
+  /** The clients keep the virtual IPs that they have resolved before the upgrade. */
+  readonly #virtualIps = new Map<string, string>();
 
   private constructor(hosts: Hosts, containers: readonly AppContainer[]) {
     this.#hosts = hosts;
@@ -56,10 +58,10 @@ export class NewConnections {
   ): Promise<NewConnections> {
     const started = new NewConnections(hosts, traffic.containers);
     await startPools(t, hosts);
-    const added = [...(await started.#pathsToPools()), ...pathsToPort(hosts, traffic.client, HOST_PORT)];
+    const added = [...(await started.#pathsToPools()), ...pathsToPort(hosts, traffic.clients, HOST_PORT)];
     const paths = [
       ...added,
-      ...pathsToPort(hosts, traffic.client, MESH_PORTS.echo),
+      ...pathsToPort(hosts, traffic.clients, MESH_PORTS.echo),
       ...(await started.#pathsBetweenApps()),
       ...egressPaths.map(({ from, to }) => ({ from, to, address: to, port: ECHO_PORT })),
     ];
@@ -74,6 +76,10 @@ export class NewConnections {
   /** Returns the paths on which a connection has ever failed, or on which none completes now. */
   failures(): Promise<string[]> {
     return this.#connections.stalled();
+  }
+
+  stop(): Promise<void> {
+    return this.#connections.stop();
   }
 
   /** Waits until a client on the host connects to a virtual IP while the host's daemon is suspended. */
@@ -133,7 +139,9 @@ export class NewConnections {
   }
 
   async #pathToService(from: string, to: string): Promise<Path> {
-    return { from: this.#container(from), to, address: await virtualIpOf(this.#hosts, to), port: ECHO_PORT };
+    const address = this.#virtualIps.get(to) ?? (await virtualIpOf(this.#hosts, to));
+    this.#virtualIps.set(to, address);
+    return { from: this.#container(from), to, address, port: ECHO_PORT };
   }
 
   #container(name: string): AppContainer {
@@ -151,9 +159,14 @@ async function startPools(t: Test, hosts: Hosts): Promise<void> {
     }
 }
 
-function pathsToPort(hosts: Hosts, client: Place, port: number): Path[] {
+function pathsToPort(hosts: Hosts, clients: Clients, port: number): Path[] {
   return PUBLIC_HOSTS.map((name) => {
-    return { from: client, to: `port ${port} of ${name}`, address: publicIpOf(hosts[name].host), port };
+    return {
+      from: clients[name],
+      to: `port ${port} of ${name}`,
+      address: publicIpOf(hosts[name].host),
+      port,
+    };
   });
 }
 

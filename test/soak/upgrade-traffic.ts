@@ -33,16 +33,24 @@ export interface AppContainer extends Place {
   readonly hostName: HostName;
 }
 
-interface ContainerSpec extends Pick<AppContainer, 'name' | 'network' | 'hostName'> {
+type ContainerName = Pick<AppContainer, 'name' | 'network' | 'hostName'>;
+
+interface ContainerSpec extends ContainerName {
   /** Further flags of "docker run". */
   readonly flags: string;
 }
 
+/**
+ * For each public host, the machine of the internet that uses its ports. Until 0.10.0: one machine would
+ * sometimes choose the same source port for both hosts, and a backend's host of 0.8.0 drops the second
+ * connection, with or without an upgrade.
+ */
+export type Clients = Readonly<Record<(typeof PUBLIC_HOSTS)[number], Host>>;
+
 export interface Traffic {
   readonly connections: SteadyConnections;
   readonly containers: readonly AppContainer[];
-  /** A machine of the internet, which uses the mesh ports. */
-  readonly client: Host;
+  readonly clients: Clients;
 }
 
 /** Starts the containers, and holds connections between them, to the services and to the mesh ports. */
@@ -56,9 +64,10 @@ export async function startTraffic(t: Test, hosts: Hosts): Promise<Traffic> {
     containers.push(...started);
   }
 
-  const client = await addServer(hosts.server.host.testbed);
-  await connectToMeshPorts(connections, hosts, client);
-  return { connections, containers, client };
+  const { testbed } = hosts.server.host;
+  const clients = { server: await addServer(testbed), instance: await addServer(testbed) };
+  await connectToMeshPorts(connections, hosts, clients);
+  return { connections, containers, clients };
 }
 
 function startApp(t: Test, hosts: Hosts, hostName: HostName, network: string): Promise<AppContainer> {
@@ -71,15 +80,26 @@ export async function startContainer(
   hosts: Hosts,
   { name, hostName, network, flags }: ContainerSpec,
 ): Promise<AppContainer> {
-  const host = hosts[hostName];
-  await until(`Docker on ${hostName} has the network ${network}`, WAIT_MS, async () =>
-    (await shell(host, 'docker network ls --format "{{.Name}}"')).split('\n').includes(network),
-  );
+  await untilDockerHas(hosts, hostName, network);
 
   const allFlags = `--name ${name} --network ${network} -l overlayd.groups=app -l site=${name} ${flags}`;
   const command = `sh -c 'echo ${name} >index.html && exec httpd -f'`;
-  await shell(host, `docker run -d ${allFlags} busybox ${command}`);
+  await shell(hosts[hostName], `docker run -d ${allFlags} busybox ${command}`);
+  return enterContainer(t, hosts, { name, hostName, network });
+}
 
+export async function untilDockerHas(hosts: Hosts, hostName: HostName, network: string): Promise<void> {
+  await until(`Docker on ${hostName} has the network ${network}`, WAIT_MS, async () =>
+    (await shell(hosts[hostName], 'docker network ls --format "{{.Name}}"')).split('\n').includes(network),
+  );
+}
+
+export async function enterContainer(
+  t: Test,
+  hosts: Hosts,
+  { name, hostName, network }: ContainerName,
+): Promise<AppContainer> {
+  const host = hosts[hostName];
   const format = `{{.NetworkSettings.Networks.${network}.IPAddress}} {{.NetworkSettings.SandboxKey}}`;
   const [ip = '', path = ''] = (await shell(host, `docker inspect -f '${format}' ${name}`)).trim().split(' ');
   const sandbox = host.path(path.replace(/^\/var\//, '/'));
@@ -99,10 +119,10 @@ export async function startContainer(
 }
 
 export async function virtualIpOf(hosts: Hosts, service: string): Promise<string> {
-  const [{ addresses }] = await until(`the service ${service} exists`, WAIT_MS, () =>
-    json<[{ addresses: [string] }]>(hosts.server, `services inspect ${service}`).catch(() => undefined),
-  );
-  return addresses[0];
+  return until(`the service ${service} has a virtual IP`, WAIT_MS, async () => {
+    const found = json<{ addresses?: string[] }[]>(hosts.server, `services inspect ${service}`);
+    return (await found.catch(() => []))[0]?.addresses?.[0];
+  });
 }
 
 /** Each container of a network connects to the containers after it. */
@@ -132,13 +152,17 @@ async function startStranger(hosts: Hosts, { network, ip }: AppContainer): Promi
   await shell(hosts.instance, `docker run -d ${flags} busybox sh -c '${loop}'`);
 }
 
-async function connectToMeshPorts(connections: SteadyConnections, hosts: Hosts, client: Host): Promise<void> {
+async function connectToMeshPorts(
+  connections: SteadyConnections,
+  hosts: Hosts,
+  clients: Clients,
+): Promise<void> {
   const { http, echo } = MESH_PORTS;
   for (const ports of [`${http}:80`, `${echo}:${ECHO_PORT}`, `${echo}:${ECHO_PORT}/udp`])
     await shell(hosts.home, `overlayd services publish web-home ${ports}`);
 
   for (const name of PUBLIC_HOSTS) {
-    const ip = publicIpOf(hosts[name].host);
+    const [client, ip] = [clients[name], publicIpOf(hosts[name].host)];
     await until(`${name} has the mesh ports`, WAIT_MS, async () => {
       const services = await outputOf(hosts[name], 'overlayd services');
       return services.includes(`${echo}`) && (await pageAt(client, `${ip}:${http}`, 3)).isFetched;
@@ -160,9 +184,9 @@ export async function pageAt(
 
 /**
  * On each network and host, the running container and a new one fetch the pages of all containers and of the
- * service by name. The client fetches the page at home via each mesh port. No request is repeated.
+ * service by name. The clients fetch the page at home via the mesh ports. No request is repeated.
  */
-export async function failedRequests(hosts: Hosts, { client }: Traffic): Promise<string[]> {
+export async function failedRequests(hosts: Hosts, { clients }: Traffic): Promise<string[]> {
   const failures: string[] = [];
   for (const [network, { hosts: names }] of Object.entries(NETWORKS)) {
     const pages = names.map((name) => `${network}-${name}`);
@@ -180,7 +204,7 @@ export async function failedRequests(hosts: Hosts, { client }: Traffic): Promise
   }
 
   for (const name of PUBLIC_HOSTS) {
-    const { text } = await pageAt(client, `${publicIpOf(hosts[name].host)}:${MESH_PORTS.http}`, 20);
+    const { text } = await pageAt(clients[name], `${publicIpOf(hosts[name].host)}:${MESH_PORTS.http}`, 20);
     if (text !== 'web-home\n') failures.push(`the mesh port of ${name}: ${text}`);
   }
   return failures;
