@@ -186,11 +186,6 @@ networks: { own: { driver: bridge } }`;
   shell.save('compose.yaml', text.replace('  old:', '  new:'));
   await bed.hosts.stopDaemon(1);
   await untilDown(bed.hosts.daemon(0), bed.hosts.host(1));
-  await until(
-    'b counts as down',
-    WAIT_MS,
-    async () => (await bed.hosts.daemon(0).status()).peers.suspect === 0,
-  );
   const { status, stderr } = await shell.run('overlayd compose down --volumes');
   t.equal(status, 1);
   t.match(stderr, /containers of host b are left out: host b is down/);

@@ -42,7 +42,7 @@ export function dockerTest(name: string, body: (t: Test) => Promise<void>): void
 export async function untilDown(observer: Daemon, host: Host): Promise<void> {
   await until(`${observer.host.name} sees that ${host.name} is down`, 30_000, async () => {
     const peers = await observer.json<{ name: string; state: string }[]>('peers');
-    return !peers.some(({ name, state }) => name === host.name && state === 'alive');
+    return !peers.some(({ name, state }) => name === host.name && ['alive', 'suspect'].includes(state));
   });
 }
 

@@ -26,8 +26,11 @@ import { removeCaches, warmCaches } from './warm-caches.ts';
 
 const ROOT = fileURLToPath(PROGRAM_ROOT);
 const CACHE = join(ROOT, '.cache');
-/** The longest files of the soak suite compute for twenty minutes, and may get only a third of a core. */
-const LIMIT_SECONDS = { quick: 1200, gate: 1200, full: 1200, soak: 3600 };
+/**
+ * The longest files of the gate compute for five minutes, and get a fifth of a core beside Docker's tests.
+ * Those of the soak suite compute for twenty minutes, and may get only a third of a core.
+ */
+const LIMIT_SECONDS = { quick: 1200, gate: 2400, full: 2400, soak: 3600 };
 /** Warm caches pay off from this number of files with real daemons. */
 const WARM_FROM_JOBS = 5;
 
