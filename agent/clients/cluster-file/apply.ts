@@ -4,7 +4,7 @@ import { EXIT } from '../../platform/cli/context.ts';
 import type { CliContext } from '../../platform/cli/context.ts';
 import { printJson, printNotes, printable } from '../../platform/cli/output.ts';
 import { formatPorts } from '../../platform/config/port-ranges.ts';
-import { networksApi } from '../../overlay/networks/commands/api.ts';
+import { awaitArrival } from '../../overlay/networks/commands/arrival.ts';
 import { checkWarnings, confirmMeshPorts, unknownHosts } from '../../overlay/ports/host-check.ts';
 import { checkPlan } from './check.ts';
 import type { Api } from './cluster.ts';
@@ -90,8 +90,8 @@ function asRefusal(error: unknown): never {
 /** Waits until the hosts have the new networks. A host that lacks one would delay all further waits too. */
 async function confirmNetworks(api: Api, { transitions }: Plan): Promise<Outcome> {
   for (const { network: name } of transitions.filter(({ creation }) => creation !== undefined)) {
-    const arrival = await api.ask(networksApi.arrival, { parameters: { name } });
-    if (arrival.unconfirmed.length > 0) return arrival;
+    const arrival = await awaitArrival(api, name);
+    if (arrival.warnings.length > 0) return arrival;
   }
   return {};
 }

@@ -2,6 +2,7 @@
 import { Option } from 'commander';
 import type { Command } from 'commander';
 import { networksApi } from '../commands/api.ts';
+import { awaitArrival } from '../commands/arrival.ts';
 import { networkCreateSchema } from '../../../platform/config/schema.ts';
 import type { NetworkCreate } from '../../../platform/config/schema.ts';
 import { numberIfDigits } from '../../../platform/config/spec.ts';
@@ -80,7 +81,7 @@ export function createCommand(context: CliContext): Command {
     const spec = createSpec(name, options);
     const network = await withClient(options.socket, async (client) => {
       const created = await client.ask(networksApi.create, { body: spec });
-      const { warnings } = await client.ask(networksApi.arrival, { parameters: { name: created.name } });
+      const { warnings } = await awaitArrival(client, created.name);
       return warnings.length === 0
         ? created
         : { ...created, warnings: [...(created.warnings ?? []), ...warnings] };
