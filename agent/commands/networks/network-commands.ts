@@ -2,7 +2,7 @@
 import type { Finding } from '../../platform/base/findings/finding.ts';
 import type { EgressHostsFeature } from '../../overlay/egress-hosts/feature.ts';
 import type { EgressReport } from '../../overlay/egress-hosts/findings.ts';
-import { knownNetwork } from '../../overlay/networks/commands/api.ts';
+import { knownNetwork, withWarnings } from '../../overlay/networks/commands/api.ts';
 import type { NetworkCommands } from '../../overlay/networks/commands/api.ts';
 import { withCounts } from '../../overlay/networks/definitions/uses.ts';
 import type { EndpointCounts } from '../../overlay/networks/definitions/uses.ts';
@@ -198,10 +198,3 @@ export class ClusterNetworkCommands implements NetworkCommands {
 }
 
 const warningOf = ({ what, cure }: Finding): string => `${what}. ${cure}`;
-
-function withWarnings(network: NetworkDetail, more: readonly string[]): NetworkDetail {
-  if (more.length === 0) return network;
-
-  const { warnings = [] } = network;
-  return { ...network, warnings: [...warnings, ...more] };
-}

@@ -14,7 +14,7 @@ import {
 } from '../../platform/config/port-ranges.ts';
 import type { PortRange } from '../../platform/config/port-ranges.ts';
 import { COMMAND_PORTS_MAX, portsApi } from './api.ts';
-import type { ServicePorts } from './api.ts';
+import type { MeshPortCheck, ServicePorts } from './api.ts';
 import { reasonText } from './closed-ports.ts';
 import { checkWarnings, confirmMeshPorts, hostFields } from './host-check.ts';
 import { keyOfPort } from './mesh-ports.ts';
@@ -33,18 +33,9 @@ export function publishCommand(context: CliContext): Command {
     .argument('<PORT...>', 'host port and container port: 8080:80, 8080:80/udp or 8000-8010:9000-9010')
     .option('--network <NAME>', 'required before the containers exist, or if several networks have the name')
     .action(async (name: string, texts: readonly string[], _: unknown, command: Command) => {
-      const { network, ...options } = command.optsWithGlobals<Flags>();
+      const options = command.optsWithGlobals<Flags>();
       const mappings = texts.map((text) => readMapping(text, true));
-      const ports = portsOf(mappings);
-      const body = { ports, ...(network !== undefined && { network }) };
-      const [published, check] = await withClient(
-        options.socket,
-        async (client) =>
-          [
-            await client.ask(portsApi.publish, { parameters: { name }, body }),
-            await confirmMeshPorts(client, formatPorts(ports)),
-          ] as const,
-      );
+      const [published, check] = await changePorts('publish', name, mappings, options);
       const lines = mappings.map((mapping) => {
         const target = formatSpan(mapping.port, mapping.count);
         return `mesh port ${formatPortRange(mapping)} is forwarded to port ${target} of ${name}`;
@@ -64,23 +55,29 @@ export function unpublishCommand(context: CliContext): Command {
     .argument('<PORT...>', 'the published mapping, or only its host port: 8080, 8080/udp or 8000-8010')
     .option('--network <NAME>', 'required if several networks have the name')
     .action(async (name: string, texts: readonly string[], _: unknown, command: Command) => {
-      const { network, ...options } = command.optsWithGlobals<Flags>();
+      const options = command.optsWithGlobals<Flags>();
       const mappings = texts.map((text) => readMapping(text, false));
-      const ports = portsOf(mappings);
-      const body = { ports, ...(network !== undefined && { network }) };
-      const [closed, check] = await withClient(
-        options.socket,
-        async (client) =>
-          [
-            await client.ask(portsApi.unpublish, { parameters: { name }, body }),
-            await confirmMeshPorts(client, formatPorts(ports)),
-          ] as const,
-      );
+      const [closed, check] = await changePorts('unpublish', name, mappings, options);
       const lines = mappings.map((mapping) => `port ${formatPortRange(mapping)} is closed`);
       const json = closed.map((port) => ({ ...port, ...hostFields({ ...check, closed: [] }, port) }));
       print(context, options, json, lines);
       for (const line of checkWarnings(check, 'closed')) context.err(`overlayd: ${printable(line)}\n`);
     });
+}
+
+/** Makes the change, and waits until the other hosts have applied it. */
+function changePorts(
+  verb: 'publish' | 'unpublish',
+  name: string,
+  mappings: readonly Mapping[],
+  { socket, network }: Flags,
+): Promise<[changed: ServicePorts, check: MeshPortCheck]> {
+  const ports = portsOf(mappings);
+  const body = { ports, ...(network !== undefined && { network }) };
+  return withClient(socket, async (client) => [
+    await client.ask(portsApi[verb], { parameters: { name }, body }),
+    await confirmMeshPorts(client, formatPorts(ports)),
+  ]);
 }
 
 export function claimCommand(context: CliContext): Command {

@@ -1,7 +1,7 @@
 /** `overlayd networks create` and `rm`, for all hosts; `attach` and `detach`, for this one. */
 import { Option } from 'commander';
 import type { Command } from 'commander';
-import { networksApi } from '../commands/api.ts';
+import { networksApi, withWarnings } from '../commands/api.ts';
 import { awaitArrival } from '../commands/arrival.ts';
 import { networkCreateSchema } from '../../../platform/config/schema.ts';
 import type { NetworkCreate } from '../../../platform/config/schema.ts';
@@ -82,9 +82,7 @@ export function createCommand(context: CliContext): Command {
     const network = await withClient(options.socket, async (client) => {
       const created = await client.ask(networksApi.create, { body: spec });
       const { warnings } = await awaitArrival(client, created.name);
-      return warnings.length === 0
-        ? created
-        : { ...created, warnings: [...(created.warnings ?? []), ...warnings] };
+      return withWarnings(created, warnings);
     });
 
     for (const warning of network.warnings ?? []) context.err(`warning: ${printable(warning)}\n`);

@@ -228,6 +228,13 @@ export function knownNetwork(
   );
 }
 
+export function withWarnings(network: NetworkDetail, more: readonly string[]): NetworkDetail {
+  if (more.length === 0) return network;
+
+  const { warnings = [] } = network;
+  return { ...network, warnings: [...warnings, ...more] };
+}
+
 function isTrue(name: string, text: string | undefined): boolean {
   if (text === undefined || text === 'false') return false;
   if (text === 'true') return true;
